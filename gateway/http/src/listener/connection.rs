@@ -2,7 +2,7 @@
 //! when it is over.
 
 use std::convert::Infallible;
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::{Pin, pin};
@@ -19,12 +19,12 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout};
 use tokio_rustls::TlsAcceptor;
 
 use super::answer::Answer;
 use super::awaited::Taken;
-use super::conversation::Conversation;
+use super::conversation::{Conversation, LOOK_AGAIN};
 use super::door::{Door, LastAnswer};
 use super::places::{Crowd, Place};
 use super::refusal::{HeadLimits, Refusal};
@@ -291,7 +291,7 @@ impl Door {
                     () = conversation.abused.notified(), if is_http2 => Occasion::Abused,
                     () = conversation.enough.notified(), if is_http2 && !told => Occasion::Enough,
                     () = self.stop.cancelled(), if !stopping => Occasion::Stopping,
-                    () = idle.as_mut() => Occasion::Quiet,
+                    () = quiet(conversation, idle.as_mut()) => Occasion::Quiet,
                 }
             };
             let occasion = tokio::select! {
@@ -351,6 +351,17 @@ impl Door {
             builder.max_headers(lines);
         }
         builder
+    }
+}
+
+/// Waits for the timer, and for the requests that run then. A slow request does not wake its connection
+/// again and again.
+async fn quiet(conversation: &Conversation, mut timer: Pin<&mut Sleep>) {
+    timer.as_mut().await;
+    while conversation.is_running() {
+        poll_fn(|cx| conversation.poll_answered(cx)).await;
+        timer.as_mut().reset(Instant::now() + LOOK_AGAIN);
+        timer.as_mut().await;
     }
 }
 

@@ -14,6 +14,9 @@ use super::refusal::Refusal;
 use super::wire::Socket;
 use crate::interim::Interims;
 
+/// How long a connection that was busy is left alone. There may be thousands of them.
+pub(super) const LOOK_AGAIN: Duration = Duration::from_secs(1);
+
 /// See the module.
 #[derive(Debug)]
 pub(super) struct Conversation {
@@ -21,6 +24,8 @@ pub(super) struct Conversation {
     begun: AtomicU64,
     /// Requests whose answer has not been taken whole.
     running: AtomicUsize,
+    /// Waits until none runs.
+    keeper: AtomicWaker,
     /// The request that runs has no answer yet, not even its beginning.
     awaited: AtomicBool,
     /// A head has begun to arrive.
@@ -57,6 +62,7 @@ impl Conversation {
         Arc::new(Self {
             begun: AtomicU64::new(0),
             running: AtomicUsize::new(0),
+            keeper: AtomicWaker::new(),
             awaited: AtomicBool::new(false),
             arriving: AtomicBool::new(false),
             quiet_since: Mutex::new(now),
@@ -95,7 +101,7 @@ impl Conversation {
     /// reader is woken when that may have changed.
     pub(super) fn is_owed(&self, heads: u64, cx: &Context<'_>) -> bool {
         self.reader.register(cx.waker());
-        self.begun() != heads || self.running.load(Ordering::Relaxed) > 0
+        self.begun() != heads || self.is_running()
     }
 
     /// How many requests there were.
@@ -110,13 +116,22 @@ impl Conversation {
 
     /// Whether the client is owed something: an answer, or the end of what it is sending.
     fn is_busy(&self) -> bool {
-        self.running.load(Ordering::Relaxed) > 0 || self.arriving.load(Ordering::Relaxed)
+        self.is_running() || self.arriving.load(Ordering::Relaxed)
+    }
+
+    /// Whether a request runs.
+    pub(super) fn is_running(&self) -> bool {
+        self.running.load(Ordering::Relaxed) > 0
+    }
+
+    /// Ready when no request runs. For one waiter.
+    pub(super) fn poll_answered(&self, cx: &Context<'_>) -> Poll<()> {
+        self.keeper.register(cx.waker());
+        if self.is_running() { Poll::Pending } else { Poll::Ready(()) }
     }
 
     /// When to look whether it has been idle for so long; `None` when it has.
     pub(super) fn idle_until(&self, limit: Duration) -> Option<Instant> {
-        /// While something is under way. There may be thousands of such connections.
-        const LOOK_AGAIN: Duration = Duration::from_secs(1);
         let now = Instant::now();
         if self.is_busy() {
             return Some(now + limit.max(LOOK_AGAIN));
@@ -202,7 +217,9 @@ pub(super) struct Running(Arc<Conversation>);
 impl Drop for Running {
     fn drop(&mut self) {
         *self.0.quiet_since.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
-        self.0.running.fetch_sub(1, Ordering::Relaxed);
+        if self.0.running.fetch_sub(1, Ordering::Relaxed) == 1 {
+            self.0.keeper.wake();
+        }
         self.0.reader.wake();
     }
 }
