@@ -4,6 +4,7 @@
 //! do. So after several time-outs in a row calls fail at once, for a while; then one is let
 //! through to see. A refused connection needs none of this: it fails at once by itself.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -16,7 +17,12 @@ const HOLD: (Duration, Duration) = (Duration::from_millis(250), Duration::from_s
 
 /// One server's breaker. Shared by all its calls, and kept over its connections.
 #[derive(Debug, Default)]
-pub(super) struct Breaker(Mutex<State>);
+pub(super) struct Breaker {
+    state: Mutex<State>,
+    /// Whether a call has timed out since the last answer. Written under the lock, and read without it: the
+    /// calls of a healthy server take no lock that all threads share.
+    has_timeouts: AtomicBool,
+}
 
 #[derive(Debug, Default)]
 struct State {
@@ -44,6 +50,9 @@ impl Breaker {
     /// Whether a call may be made now; `Err` says why not. One that is let through to see has
     /// `patience` for its answer before the next one is.
     pub(super) fn admit(&self, now: Instant, patience: Duration) -> Result<Admitted, String> {
+        if self.is_healthy() {
+            return Ok(Admitted::Plainly);
+        }
         let mut state = self.state();
         let timeouts = state.timeouts;
         match &mut state.held {
@@ -58,9 +67,10 @@ impl Breaker {
 
     /// An answer came, whatever it was.
     pub(super) fn note_answer(&self) {
-        let mut state = self.state();
-        if state.timeouts > 0 || state.held.is_some() {
+        if !self.is_healthy() {
+            let mut state = self.state();
             *state = State::default();
+            self.has_timeouts.store(false, Ordering::Relaxed);
         }
     }
 
@@ -68,6 +78,7 @@ impl Breaker {
     pub(super) fn note_timeout(&self, admitted: Admitted, now: Instant) -> bool {
         let mut state = self.state();
         state.timeouts = state.timeouts.saturating_add(1);
+        self.has_timeouts.store(true, Ordering::Relaxed);
         let span = match (&state.held, admitted) {
             (Some(held), Admitted::ToSee) => (held.span * 2).min(HOLD.1),
             // It was sent before the others were held back.
@@ -82,14 +93,21 @@ impl Breaker {
     /// What to tell the operator while calls are held back. Once one of them may go through to
     /// see, there is nothing to tell: somebody has to make it.
     pub(super) fn problem(&self, now: Instant) -> Option<String> {
+        if self.is_healthy() {
+            return None;
+        }
         let state = self.state();
         let held = state.held.as_ref().filter(|held| now < held.until)?;
         Some(held_back(state.timeouts, held.until - now))
     }
 
+    fn is_healthy(&self) -> bool {
+        !self.has_timeouts.load(Ordering::Relaxed)
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
         // Each change is a single assignment: nothing is half done after a panic.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -336,8 +336,9 @@ impl Link {
     }
 
     fn held_back(&self, now: Instant) -> Option<String> {
-        let open = !matches!(&*self.condition.borrow(), Condition::Closed);
-        open.then(|| self.breaker.problem(now)).flatten()
+        self.breaker
+            .problem(now)
+            .filter(|_| !matches!(&*self.condition.borrow(), Condition::Closed))
     }
 
     pub(super) fn close(&self) {
