@@ -1,10 +1,5 @@
 //! The engine, and every setting of it with its reason.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
-use std::time::Duration;
-
 use wasmtime::{
     Config, Enabled, Engine, InstanceAllocationStrategy, OptLevel, PoolingAllocationConfig, Store,
     Strategy,
@@ -12,12 +7,6 @@ use wasmtime::{
 
 use crate::compile_cache::Cache;
 use crate::limits::Limits;
-
-/// How often a running guest can be looked at. One tick is also the shortest time-out.
-pub(crate) const TICK: Duration = Duration::from_millis(1);
-/// The same while no guest was met at work, as is usual: most take microseconds, and a thousand ticks
-/// a second cost more than they do.
-const TICK_ALONE: Duration = Duration::from_millis(5);
 
 /// Core instances, memories and tables that one component may consist of. A small guest has a
 /// handful; Python brings a hundred core instances, script engines a few memories and tables.
@@ -38,12 +27,8 @@ const INSTRUCTIONS_PER_MS: u64 = 4_000_000;
 /// How much more stack its code takes.
 const HURRIED_STACK: usize = 4;
 
-/// An engine for these limits, with its ticker running.
-pub(crate) fn start(
-    limits: &Limits,
-    cache: &Cache,
-    at_work: &Arc<AtomicBool>,
-) -> wasmtime::Result<Engine> {
+/// An engine for these limits.
+pub(crate) fn start(limits: &Limits, cache: &Cache) -> wasmtime::Result<Engine> {
     let mut config = config(limits);
     match limits.hurries {
         true => hurry(&mut config, limits),
@@ -51,9 +36,7 @@ pub(crate) fn start(
             config.enable_incremental_compilation(cache.store())?;
         }
     }
-    let engine = Engine::new(&config)?;
-    start_ticker(&engine, Arc::clone(at_work))?;
-    Ok(engine)
+    Engine::new(&config)
 }
 
 fn config(limits: &Limits) -> Config {
@@ -126,20 +109,4 @@ fn pool(limits: &Limits) -> PoolingAllocationConfig {
         .pagemap_scan(Enabled::No);
     // Memory protection keys stay off, by leaving out wasmtime's feature for them.
     pool
-}
-
-/// One thread for the whole engine. It holds the engine weakly, so it ends with it.
-fn start_ticker(engine: &Engine, at_work: Arc<AtomicBool>) -> wasmtime::Result<()> {
-    let engine = engine.weak();
-    thread::Builder::new().name("oncegate-epoch".into()).spawn(move || {
-        loop {
-            let met_one = at_work.swap(false, Ordering::Relaxed);
-            thread::sleep(if met_one { TICK } else { TICK_ALONE });
-            match engine.upgrade() {
-                Some(engine) => engine.increment_epoch(),
-                None => return,
-            }
-        }
-    })?;
-    Ok(())
 }

@@ -19,7 +19,6 @@ use wasmtime::{Engine, ResourceLimiter};
 use crate::bindings::oncegate::plugin::body::BodyError;
 use crate::bindings::oncegate::plugin::{answer, body, log, request, tools, types};
 use crate::canonical::{Json, JsonError, Pointer};
-use crate::engine::TICK;
 use crate::error::{LoadError, Stop};
 use crate::frozen::{self, Frozen};
 use crate::limits::Limits;
@@ -30,6 +29,7 @@ use crate::request::{Answer, Request};
 use crate::said::Said;
 use crate::source::Wasi;
 use crate::surroundings::Surroundings;
+use crate::ticker::TICK;
 
 /// Bytes that a guest gets from one `read` or one JSON value.
 const READ_BYTES_MAX: usize = 64 * 1024;

@@ -176,10 +176,17 @@ impl Part {
 /// Finds the values. Their order is the order of the parts.
 pub fn resolve(parts: &[Part], request: &Request) -> Result<Vec<Resolved>, PartError> {
     let mut out = Vec::with_capacity(parts.len());
-    for part in parts {
-        part.resolve(request, &mut out)?;
-    }
+    resolve_into(parts, request, &mut out)?;
     Ok(out)
+}
+
+/// As [`resolve`], after the values that are there.
+pub fn resolve_into(
+    parts: &[Part],
+    request: &Request,
+    out: &mut Vec<Resolved>,
+) -> Result<(), PartError> {
+    parts.iter().try_for_each(|part| part.resolve(request, out))
 }
 
 /// Frames and hashes: SHA-256, or HMAC-SHA-256 with a secret. Use a secret where values are
@@ -334,14 +341,14 @@ fn form_without(left_out: &[String], request: &Request, out: &mut Vec<Resolved>)
 }
 
 /// Anything that is not a media type stands for itself.
-fn media_types(request: &Request) -> impl Iterator<Item = Vec<u8>> {
+fn media_types(request: &Request) -> impl Iterator<Item = Cow<'_, [u8]>> {
     request.header_values("content-type").map(|line| {
         if line == b"application/json" {
-            return line.to_vec();
+            return line.into();
         }
         let parsed =
             std::str::from_utf8(line).ok().and_then(|text| text.parse::<mime::Mime>().ok());
-        parsed.map_or_else(|| line.to_vec(), |media| media.essence_str().as_bytes().to_vec())
+        parsed.map_or(line.into(), |media| media.essence_str().as_bytes().to_vec().into())
     })
 }
 

@@ -263,6 +263,7 @@ impl Plugin {
         match parked {
             Some(Parked { mut instance, calls_left, .. }) => {
                 instance.renew(&self.runtime.limits);
+                self.runtime.ticker.calling();
                 Ok((instance, calls_left - 1))
             }
             None => Ok((Box::pin(self.configured()).await?, self.reuse.saturating_sub(1))),

@@ -1,7 +1,7 @@
 //! What all plugins of a host share, and how an instance gets a place in it.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::time::Instant;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -17,12 +17,12 @@ use crate::imports::State;
 use crate::limits::Limits;
 use crate::reuse::Parking;
 use crate::surroundings::Surroundings;
+use crate::ticker::Ticker;
 
 /// What all plugins of a host share.
 pub(crate) struct Runtime {
     pub(crate) engine: Engine,
-    /// Set by a guest that a tick of the engine meets.
-    pub(crate) at_work: Arc<AtomicBool>,
+    pub(crate) ticker: Arc<Ticker>,
     pub(crate) limits: Limits,
     /// As many as the engine has room for, so that waiting happens here and not by polling.
     pub(crate) slots: Arc<Semaphore>,
@@ -38,12 +38,12 @@ impl Runtime {
     pub(crate) fn start(limits: Limits, cache: Option<CompileCache>) -> Result<Self, LoadError> {
         let failed = |error: wasmtime::Error| LoadError::Engine(format!("{error:#}"));
         let cache = Arc::new(Cache::new(cache));
-        let at_work = Arc::default();
-        let engine = engine::start(&limits, &cache, &at_work).map_err(failed)?;
+        let engine = engine::start(&limits, &cache).map_err(failed)?;
+        let ticker = Arc::new(Ticker::start(&engine).map_err(|error| failed(error.into()))?);
         let catalog = Catalog::new(&engine, cache, limits.compile_time).map_err(failed)?;
         let slots = Arc::new(Semaphore::new(limits.concurrent_instances.max(1) as usize));
         let (parking, loaded) = (Parking::default(), AtomicU64::new(0));
-        Ok(Self { engine, at_work, limits, slots, parking, loaded, catalog })
+        Ok(Self { engine, ticker, limits, slots, parking, loaded, catalog })
     }
 
     /// A fresh instance, as soon as there is room for it.
@@ -76,9 +76,10 @@ impl Runtime {
         store.set_hostcall_fuel(TRANSFER_BYTES_MAX);
         // At every tick a running guest makes room for other tasks, until its time is over.
         engine::wind_up(&mut store, &self.limits);
-        let at_work = Arc::clone(&self.at_work);
+        self.ticker.calling();
+        let ticker = Arc::clone(&self.ticker);
         store.epoch_deadline_callback(move |mut store| {
-            at_work.store(true, Ordering::Relaxed);
+            ticker.met_guest();
             if store.data_mut().patience.tick(Instant::now()) {
                 return Err(Stop::OutOfTime.into());
             }

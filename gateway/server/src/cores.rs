@@ -7,8 +7,10 @@
 //!
 //! Everything else, operators and reloads among it, is on the runtime of `main`.
 
+use std::cell::Cell;
 use std::convert::Infallible;
 use std::num::NonZero;
+use std::sync::LazyLock;
 use std::time::Duration;
 use std::{io, thread};
 
@@ -17,16 +19,34 @@ use tokio::runtime::{Builder, Handle};
 /// Shorter than the time that calls are usually given.
 const BEAT: Duration = Duration::from_millis(100);
 
+thread_local! {
+    static CURRENT: Cell<usize> = const { Cell::new(0) };
+}
+
 /// Starts them. They end with the process: what they run is waited for elsewhere.
 pub(crate) fn start() -> io::Result<Vec<Handle>> {
-    let count = thread::available_parallelism().map_or(1, NonZero::get);
-    (0..count).map(one).collect()
+    (0..count()).map(one).collect()
+}
+
+/// How many there are.
+pub(crate) fn count() -> usize {
+    static COUNT: LazyLock<usize> =
+        LazyLock::new(|| thread::available_parallelism().map_or(1, NonZero::get));
+    *COUNT
+}
+
+/// The number of the one that calls; 0 on any other thread.
+pub(crate) fn current() -> usize {
+    CURRENT.get()
 }
 
 fn one(number: usize) -> io::Result<Handle> {
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let handle = runtime.handle().clone();
-    let run = move || runtime.block_on(beat());
+    let run = move || {
+        CURRENT.set(number);
+        runtime.block_on(beat())
+    };
     thread::Builder::new().name(format!("oncegate-core-{number}")).spawn(run)?;
     Ok(handle)
 }

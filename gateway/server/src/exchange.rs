@@ -70,17 +70,18 @@ use crate::problem::Problem;
 
 /// Serves one request. Exactly one terminal outcome is counted, also when the client leaves.
 pub(crate) async fn exchange(gateway: Arc<Gateway>, request: Request<Body>) -> Response<Body> {
-    let account = Account::open(&gateway, &request);
+    let account = Account::open(gateway, &request);
+    let gateway = &account.gateway;
     let page = Page::of(&request);
-    let served = AssertUnwindSafe(serve(Arc::clone(&gateway), request, &account));
+    let served = AssertUnwindSafe(serve(Arc::clone(gateway), request, &account));
     let served = served.catch_unwind().await;
     let route = account.trail.route();
     let mut reply = served.unwrap_or_else(|_panic| {
-        Reply::problem(&gateway, route.map(|route| &**route), &Problem::Internal)
+        Reply::problem(gateway, route.map(|route| &**route), &Problem::Internal)
     });
     if let Some(page) = page {
         let key_header = route.and_then(|route| route.guard.as_ref()?.forward_as.as_ref());
-        reply = Box::pin(page.admit(&gateway, key_header, reply)).await;
+        reply = Box::pin(page.admit(gateway, key_header, reply)).await;
     }
     account.close(reply)
 }
@@ -178,7 +179,7 @@ async fn detached(
 /// An execution with somebody who waits for it. When nobody does any more it goes on in a task of its
 /// own: a task for each of them would cost more than most of its steps.
 struct Attended<F: Future + Send + 'static> {
-    gateway: Arc<Gateway>,
+    context: Context,
     work: Option<Pin<Box<F>>>,
     /// The drain waits for it.
     _counted: TaskTrackerToken,
@@ -186,14 +187,13 @@ struct Attended<F: Future + Send + 'static> {
 
 impl<F: Future + Send + 'static> Attended<F> {
     fn new(context: &Context, work: Pin<Box<F>>) -> Self {
-        let gateway = Arc::clone(&context.gateway);
-        let _counted = gateway.tasks.token();
-        Self { gateway, work: Some(work), _counted }
+        let _counted = context.gateway.tasks.token();
+        Self { context: context.clone(), work: Some(work), _counted }
     }
 
     /// Nothing when it was dropped on the way.
     async fn ended(mut self) -> Option<F::Output> {
-        let drain_over = &self.gateway.drain_over;
+        let drain_over = self.context.gateway.drain_over_by_thread.here();
         let mut over = pin!(drain_over.cancelled());
         let mut work = AssertUnwindSafe(self.work.as_mut()?).catch_unwind();
         let mut told: Option<Waker> = None;
@@ -219,7 +219,7 @@ impl<F: Future + Send + 'static> Drop for Attended<F> {
     fn drop(&mut self) {
         if let Some(work) = self.work.take() {
             // A client that has left takes no answer; the store has it.
-            self.gateway.run_on(AssertUnwindSafe(work).catch_unwind().map(drop));
+            self.context.gateway.run_on(AssertUnwindSafe(work).catch_unwind().map(drop));
         }
     }
 }

@@ -27,6 +27,7 @@ use crate::metrics::Metrics;
 use crate::origins::Origins;
 use crate::overload::Overload;
 use crate::recording::Recordings;
+use crate::sharded::Sharded;
 use crate::sightings::Sightings;
 use crate::traces::Traces;
 use crate::waiting::Waiting;
@@ -46,7 +47,8 @@ pub(crate) struct ReloadReport {
     pub(crate) notes: Vec<String>,
 }
 
-/// See the module.
+/// See the module. Its fields share no cache line with the count of references, which every request writes.
+#[repr(align(64))]
 pub(crate) struct Gateway {
     pub(crate) store: MeteredStore,
     pub(crate) generation: ArcSwap<Generation>,
@@ -85,6 +87,8 @@ pub(crate) struct Gateway {
     pub(crate) tasks: TaskTracker,
     /// Fires when the drain deadline is over: what still runs is released or left unknown.
     pub(crate) drain_over: CancellationToken,
+    /// The same, for every request to wait on: each look at a token takes its lock.
+    pub(crate) drain_over_by_thread: Sharded<CancellationToken>,
     /// Fires when draining begins: what is only useful later is not begun any more.
     pub(crate) drain_began: CancellationToken,
     pub(crate) last_reload: Mutex<Option<ReloadReport>>,
@@ -111,6 +115,7 @@ impl Gateway {
         metrics.generation.set(generation.number);
         let upstream = UpstreamClient::default();
         upstream.adopt(&generation.policy);
+        let drain_over = CancellationToken::new();
         Self {
             store: MeteredStore::new(store, &metrics),
             generation: ArcSwap::from(generation),
@@ -135,7 +140,8 @@ impl Gateway {
             trusted_proxies: settings.listener.trusted_proxies.clone(),
             problems: settings.problems.clone(),
             tasks: TaskTracker::new(),
-            drain_over: CancellationToken::new(),
+            drain_over_by_thread: Sharded::new(|| drain_over.child_token()),
+            drain_over,
             drain_began: CancellationToken::new(),
             last_reload: Mutex::new(None),
             reloads: OnceLock::new(),

@@ -13,6 +13,7 @@ pub(crate) mod process;
 
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use http::request::Parts;
 use oncegate_http::listener::{Connections, Refusals};
@@ -200,9 +201,13 @@ impl Metrics {
         self.violations.of([violation.as_str()]).inc();
     }
 
-    /// How long the calls of one plugin take.
-    pub(crate) fn plugin(&self, plugin: &str) -> Arc<Latency> {
-        self.plugins.get(plugin, || self.plugin_duration.of([plugin]))
+    /// A call of a plugin has ended.
+    pub(crate) fn plugin_called(&self, plugin: &str, took: Duration) {
+        self.plugins.with(
+            plugin,
+            || self.plugin_duration.of([plugin]),
+            |times| times.observe(took),
+        );
     }
 
     /// A plugin call failed.
@@ -257,7 +262,6 @@ impl OperationMetrics {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
 
     use super::*;
 

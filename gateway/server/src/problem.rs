@@ -20,6 +20,10 @@ use self::form::Told;
 use crate::headers;
 use crate::outcome::Outcome;
 
+/// The HTTP library reads the next request of the connection into the map of this answer. So the map has
+/// room for a request and for the lines that the gateway adds to it.
+const USUAL_LINES: usize = 12;
+
 /// Everything the gateway answers by itself.
 #[derive(Clone, Debug)]
 pub(crate) enum Problem {
@@ -188,10 +192,7 @@ impl Problem {
         let row = self.row();
         let base = pages.base_url.as_deref();
         let code = if let Self::PluginRefused(refusal) = self { &refusal.code } else { row.code };
-        let kind = match base {
-            Some(base) => format!("{base}{}", row.code),
-            None => format!("urn:oncegate:problem:{}", row.code),
-        };
+        let kind = [base.unwrap_or("urn:oncegate:problem:"), row.code].concat();
         let told = Told {
             kind: &kind,
             has_page: base.is_some(),
@@ -209,6 +210,7 @@ impl Problem {
             response.extensions_mut().insert(LastAnswer);
         }
         let headers = response.headers_mut();
+        headers.reserve(USUAL_LINES);
         headers.insert(header::CONTENT_TYPE, media_type);
         headers.insert(headers::RETRY, HeaderValue::from_static(row.retry.as_str()));
         headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));

@@ -17,7 +17,7 @@ use crate::traces::Trace;
 
 /// Open from the request's head to its answer.
 pub(crate) struct Account {
-    gateway: Arc<Gateway>,
+    pub(crate) gateway: Arc<Gateway>,
     method: Method,
     pub(crate) trail: Arc<Trail>,
     closed: bool,
@@ -45,10 +45,10 @@ impl End {
 }
 
 impl Account {
-    pub(crate) fn open(gateway: &Arc<Gateway>, request: &Request<Body>) -> Self {
+    pub(crate) fn open(gateway: Arc<Gateway>, request: &Request<Body>) -> Self {
         let trace = gateway.traces.as_ref().map(|traces| traces.begin(request));
         Self {
-            gateway: Arc::clone(gateway),
+            gateway,
             method: request.method().clone(),
             trail: Arc::new(Trail::new(trace)),
             closed: false,

@@ -58,7 +58,7 @@ pub(crate) async fn derive(buffered: Buffered) -> Result<Box<Keyed>, Exit> {
 }
 
 /// How a request is filed, and the request.
-pub(super) async fn filed(buffered: Buffered) -> (Buffered, Result<Filed, NoKey>) {
+pub(super) async fn filed(mut buffered: Buffered) -> (Buffered, Result<Filed, NoKey>) {
     if !takes_long(&buffered) {
         let filed = overlap::filed(&buffered).await;
         return (buffered, filed);
@@ -66,6 +66,7 @@ pub(super) async fn filed(buffered: Buffered) -> (Buffered, Result<Filed, NoKey>
     let gateway = Arc::clone(&buffered.context.gateway);
     let filing = async move {
         let filed = overlap::filed(&buffered).await;
+        buffered.forget_parsed();
         (buffered, filed)
     };
     Box::pin(gateway.aside.run(filing)).await

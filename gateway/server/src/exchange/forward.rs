@@ -200,9 +200,10 @@ fn with_trailers(data: Bytes, trailers: HeaderMap) -> Body {
 }
 
 fn is_event_stream(headers: &HeaderMap) -> bool {
-    headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()).is_some_and(|value| {
-        value.trim_start().to_ascii_lowercase().starts_with("text/event-stream")
-    })
+    const EVENTS: &str = "text/event-stream";
+    let value = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
+    let begin = value.and_then(|value| value.trim_start().get(..EVENTS.len()));
+    begin.is_some_and(|begin| begin.eq_ignore_ascii_case(EVENTS))
 }
 
 /// Makes of the request what goes upstream, with one length, one host and one key. Nobody needs it

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use super::derive::filed;
-use super::stage::{Buffered, Context, Keyed};
+use super::stage::{Buffered, Keyed};
 use crate::fingerprint::{LargeValues, is_of_large};
 
 /// Files a refused request with the fingerprints of earlier versions. `false` if they are the same.
@@ -15,7 +15,7 @@ pub(super) async fn refile(keyed: &mut Keyed) -> bool {
         return false;
     }
     let Buffered { context, view, .. } = &keyed.buffered;
-    let context = Context { large: LargeValues::Whole, ..context.clone() };
+    let context = context.comparing(LargeValues::Whole);
     let (_, filed) = filed(keyed.buffered.again(context, Arc::clone(view))).await;
     let Ok(other) = filed else { return false };
     keyed.filings = other.filings;

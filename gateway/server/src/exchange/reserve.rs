@@ -415,7 +415,7 @@ impl Round<'_> {
 
     /// Gives back what is held; what could not be given back, the drop tries again.
     async fn give_back(mut self) {
-        let gateway = self.keyed.buffered.context.gateway.clone();
+        let gateway = &self.keyed.buffered.context.gateway;
         for at in (0..self.left.len()).rev() {
             let (identity, fence) = self.left[at];
             if fence.is_none() {

@@ -1,5 +1,6 @@
 //! The small structs handed from step to step.
 
+use std::ops::Deref;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -27,14 +28,28 @@ use crate::recording::Draft;
 use crate::traces::Trace;
 
 /// What every stage knows: the gateway, and the policy generation this request began with.
+///
+/// The steps clone it often. That counts a reference of this request, and none that all threads share.
 #[derive(Clone)]
-pub(crate) struct Context {
+pub(crate) struct Context(Arc<Known>);
+
+/// What a [`Context`] has.
+#[derive(Clone)]
+pub(crate) struct Known {
     pub(crate) gateway: Arc<Gateway>,
     pub(crate) generation: Arc<Generation>,
     pub(crate) route: Arc<Route>,
     pub(crate) trail: Arc<Trail>,
     /// How large values are compared.
     pub(crate) large: LargeValues,
+}
+
+impl Deref for Context {
+    type Target = Known;
+
+    fn deref(&self) -> &Known {
+        &self.0
+    }
 }
 
 impl Context {
@@ -44,7 +59,12 @@ impl Context {
         route: Arc<Route>,
         trail: Arc<Trail>,
     ) -> Self {
-        Self { gateway, generation, route, trail, large: LargeValues::default() }
+        Self(Arc::new(Known { gateway, generation, route, trail, large: LargeValues::default() }))
+    }
+
+    /// The same, with large values compared in this way.
+    pub(crate) fn comparing(&self, large: LargeValues) -> Self {
+        Self(Arc::new(Known { large, ..Known::clone(self) }))
     }
 
     /// The guard of a guarded route.
@@ -109,7 +129,7 @@ impl Context {
     ) -> T {
         let began = Instant::now();
         let said = call.await;
-        self.gateway.metrics.plugin(name).observe(began.elapsed());
+        self.gateway.metrics.plugin_called(name, began.elapsed());
         said
     }
 
@@ -187,16 +207,31 @@ impl Buffered {
     /// requests that are not sent need them there alone, and a copy of them costs much. Only a plugin or a
     /// probe that is asked afterwards looks at them in the view again.
     pub(crate) fn take_headers(&mut self) {
-        let Self { context, parts, view, .. } = self;
+        let is_seen_again = self.is_seen_again();
+        let Self { parts, view, .. } = self;
         if !parts.headers.is_empty() {
             return;
         }
-        let guard = context.guard();
-        let is_seen_again = guard.settle.plugin.is_some() || guard.probe.is_some();
         parts.headers = match Arc::get_mut(view) {
             Some(view) if !is_seen_again => std::mem::take(&mut view.headers),
             Some(_) | None => view.headers.clone(),
         };
+    }
+
+    /// Frees what was made of the body to compare it. Parsed JSON takes several times the memory of its
+    /// text, and to free a megabyte of it takes milliseconds.
+    pub(crate) fn forget_parsed(&mut self) {
+        if !self.is_seen_again()
+            && let Some(view) = Arc::get_mut(&mut self.view)
+        {
+            view.cache = Default::default();
+        }
+    }
+
+    /// Whether a plugin or a probe may look at the view after the request was sent.
+    fn is_seen_again(&self) -> bool {
+        let guard = self.context.guard();
+        guard.settle.plugin.is_some() || guard.probe.is_some()
     }
 }
 

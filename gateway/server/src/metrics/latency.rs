@@ -8,6 +8,8 @@ use std::time::Duration;
 use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet};
 use prometheus_client::metrics::{MetricType, TypedMetric};
 
+use crate::sharded::Sharded;
+
 /// The upper ends of the buckets, in microseconds: from what a plugin takes to what an upstream
 /// may.
 const BOUNDS_MICROS: [u64; 17] = [
@@ -18,7 +20,7 @@ const BOUNDS_MICROS: [u64; 17] = [
 /// See the module. Clones observe into the same histogram. Buckets before the one with the number
 /// `FROM` are shown as part of that one.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Latency<const FROM: usize = 0>(Arc<Inner>);
+pub(crate) struct Latency<const FROM: usize = 0>(Arc<Sharded<Inner>>);
 
 /// Of whole requests, which take a millisecond and more. There is one for each operation, so every
 /// bucket is a thousand lines where there are a thousand routes.
@@ -36,8 +38,13 @@ impl<const FROM: usize> Latency<FROM> {
     pub(crate) fn observe(&self, took: Duration) {
         let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         let bucket = BOUNDS_MICROS.partition_point(|bound| *bound < micros);
-        self.0.buckets[bucket].fetch_add(1, Ordering::Relaxed);
-        self.0.micros.fetch_add(micros, Ordering::Relaxed);
+        let shard = self.0.here();
+        shard.buckets[bucket].fetch_add(1, Ordering::Relaxed);
+        shard.micros.fetch_add(micros, Ordering::Relaxed);
+    }
+
+    fn total(&self, of: impl Fn(&Inner) -> &AtomicU64) -> u64 {
+        self.0.all().map(|shard| of(shard).load(Ordering::Relaxed)).fold(0, u64::wrapping_add)
     }
 }
 
@@ -48,14 +55,14 @@ impl<const FROM: usize> TypedMetric for Latency<FROM> {
 impl<const FROM: usize> EncodeMetric for Latency<FROM> {
     fn encode(&self, mut encoder: MetricEncoder<'_>) -> Result<(), fmt::Error> {
         let bounds = BOUNDS_MICROS.iter().map(|micros| *micros as f64 / 1e6).chain([f64::INFINITY]);
-        let counts = self.0.buckets.iter().map(|count| count.load(Ordering::Relaxed));
+        let counts = (0..=BOUNDS_MICROS.len()).map(|n| self.total(|shard| &shard.buckets[n]));
         let mut buckets: Vec<(f64, u64)> = bounds.zip(counts).collect();
         let before: u64 = buckets.drain(..FROM).map(|(_, count)| count).sum();
         if let Some((_, first)) = buckets.first_mut() {
             *first += before;
         }
         let count = buckets.iter().map(|(_, count)| count).sum();
-        let sum = self.0.micros.load(Ordering::Relaxed) as f64 / 1e6;
+        let sum = self.total(|shard| &shard.micros) as f64 / 1e6;
         encoder.encode_histogram::<NoLabelSet>(sum, count, &buckets, None)
     }
 
@@ -73,8 +80,13 @@ mod tests {
 
     fn page<const FROM: usize>() -> String {
         let latency = Latency::<FROM>::default();
-        for micros in [50, 51, 2_000_000, 60_000_000] {
-            latency.observe(Duration::from_micros(micros));
+        let cores = crate::cores::start().expect("threads");
+        for (micros, core) in [50, 51, 2_000_000, 60_000_000].into_iter().zip(cores.iter().cycle())
+        {
+            let latency = latency.clone();
+            let observed =
+                core.spawn(async move { latency.observe(Duration::from_micros(micros)) });
+            core.block_on(observed).expect("no panic");
         }
         let mut registry = Registry::default();
         registry.register("t_seconds", "Times", latency);

@@ -219,10 +219,20 @@ impl<T> ByName<T> {
 
     /// Made when it is first asked for; `make` may run more than once.
     pub(super) fn get(&self, name: &str, make: impl Fn() -> T) -> Arc<T> {
+        self.with(name, make, Arc::clone)
+    }
+
+    /// As [`ByName::get`], for a moment: no count of references is written, which all threads share.
+    pub(super) fn with<R>(
+        &self,
+        name: &str,
+        make: impl Fn() -> T,
+        look: impl FnOnce(&Arc<T>) -> R,
+    ) -> R {
         let add = |sum: usize, byte: u8| sum.wrapping_mul(31).wrapping_add(byte.into());
         let part = &self.0[name.bytes().fold(0, add) % PARTS];
         if let Some(known) = part.load().get(name) {
-            return Arc::clone(known);
+            return look(known);
         }
         let made = Arc::new(make());
         part.rcu(|known| {
@@ -230,7 +240,7 @@ impl<T> ByName<T> {
             known.entry(name.to_owned()).or_insert_with(|| Arc::clone(&made));
             known
         });
-        part.load().get(name).map_or(made, Arc::clone)
+        look(part.load().get(name).unwrap_or(&made))
     }
 }
 

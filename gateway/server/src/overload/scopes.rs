@@ -50,6 +50,9 @@ impl Scopes {
 
     /// Whether the scope may use a key for the first time; else how long it should wait.
     pub(crate) fn may_add(&self, scope: &Scope, now: Instant) -> Result<(), Duration> {
+        if self.pace.is_none() && self.live.is_none() {
+            return Ok(());
+        }
         let mut all = self.used.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(used) = all.get_mut(scope) else { return Ok(()) };
         let pace = self.pace.unwrap_or_default();

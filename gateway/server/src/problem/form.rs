@@ -9,6 +9,9 @@ use serde_json::{Value, json};
 const PROBLEM: HeaderValue = HeaderValue::from_static("application/problem+json");
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
+/// Enough for most problem details.
+const USUAL_BYTES: usize = 320;
+
 /// What every form says.
 pub(super) struct Told<'a> {
     /// The URI of the problem, which is a page where the operator has one.
@@ -42,14 +45,17 @@ impl<'a> From<&Told<'a>> for Details<'a> {
 
 impl Told<'_> {
     /// The media type and the body.
-    pub(super) fn written(&self, form: &ProblemForm) -> (HeaderValue, String) {
+    pub(super) fn written(&self, form: &ProblemForm) -> (HeaderValue, Vec<u8>) {
         match form {
             ProblemForm::Problem => {
-                (PROBLEM, serde_json::to_string(&Details::from(self)).unwrap_or_default())
+                let mut body = Vec::with_capacity(USUAL_BYTES);
+                serde_json::to_writer(&mut body, &Details::from(self))
+                    .expect("texts and a number are JSON");
+                (PROBLEM, body)
             }
-            ProblemForm::Error => (JSON, self.error().to_string()),
+            ProblemForm::Error => (JSON, self.error().to_string().into()),
             ProblemForm::Template(template) => {
-                (template.media_type.clone(), template.filled(|part| self.part(part)))
+                (template.media_type.clone(), template.filled(|part| self.part(part)).into())
             }
         }
     }

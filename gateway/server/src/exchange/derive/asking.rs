@@ -92,7 +92,7 @@ pub(crate) async fn ask_plugins(
     view: &Arc<plugin_host::Request>,
 ) -> Result<Said, NoKey> {
     let heard = |Heard { plugin, decided, took, .. }: Heard<'_>| {
-        context.gateway.metrics.plugin(plugin).observe(took);
+        context.gateway.metrics.plugin_called(plugin, took);
         match decided {
             Ok(Decision::Track(tracking)) => {
                 context.retention_asked(plugin, tracking.retention);

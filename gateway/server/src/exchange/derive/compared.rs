@@ -62,10 +62,11 @@ fn resolve(
     body_of: &plugin_host::Request,
 ) -> Result<Vec<Resolved>, PartError> {
     let head = [Part::Method, Part::Path, Part::Query, Part::MediaType];
-    let mut parts = plugin_host::resolve(&head, head_of)?;
-    parts.extend(plugin_host::resolve(body, body_of)?);
+    let mut parts = Vec::with_capacity(head.len() + body.len() + rule.headers.len());
+    plugin_host::resolve_into(&head, head_of, &mut parts)?;
+    plugin_host::resolve_into(body, body_of, &mut parts)?;
     let headers: Vec<Part> = rule.headers.iter().cloned().map(Part::Header).collect();
-    parts.extend(plugin_host::resolve(&headers, head_of)?);
+    plugin_host::resolve_into(&headers, head_of, &mut parts)?;
     Ok(parts)
 }
 

@@ -9,6 +9,9 @@ use oncegate_policy::ScopeSource;
 
 use super::credential::{self, Credential};
 
+/// Enough for a scope with an API key.
+const USUAL_BYTES: usize = 96;
+
 /// How a credential in the scope's header counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reading {
@@ -33,7 +36,7 @@ pub(super) fn scope_of(
     narrowed: &[Resolved],
     reading: Reading,
 ) -> Result<Scope, String> {
-    let mut framed = Vec::new();
+    let mut framed = Vec::with_capacity(USUAL_BYTES);
     let mut is_as_sent = true;
     let mut framer = Framer::new(|bytes| framed.extend_from_slice(bytes));
     match source {

@@ -336,7 +336,7 @@ async fn a_large_body_fits_the_record_of_an_earlier_version() {
         for name in ["idempotency-key", "authorization"] {
             view.headers.insert(name, HeaderValue::from_static("some-value"));
         }
-        let context = Context { large, ..buffered.context };
+        let context = buffered.context.comparing(large);
         Buffered { context, view: Arc::new(view), ..buffered }
     };
     let filed = derive::derive(sent(LargeValues::Whole, 1)).await;
