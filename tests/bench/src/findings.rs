@@ -25,6 +25,13 @@ impl Spread {
         let (low, high) = (numbers[(numbers.len() - 1) / 2], numbers[numbers.len() / 2]);
         Self { median: low.midpoint(high), least, most }
     }
+
+    /// The ratios within pairs that were measured one after the other, and the median of either side.
+    pub fn of_pairs(pairs: &[(f64, f64)]) -> (Self, [f64; 2]) {
+        let ratios = Self::of(pairs.iter().map(|(one, other)| one / other).collect());
+        let (ones, others) = pairs.iter().copied().unzip();
+        (ratios, [ones, others].map(|side| Self::of(side).median))
+    }
 }
 
 /// How far a number may go.
@@ -113,6 +120,12 @@ mod tests {
     fn the_median_of_an_even_count_lies_between_the_middle_two() {
         let spread = Spread::of(vec![9.0, 1.0, 2.0, 4.0]);
         assert_eq!(spread, Spread { median: 3.0, least: 1.0, most: 9.0 });
+    }
+
+    #[test]
+    fn ratios_are_taken_within_each_pair() {
+        let found = Spread::of_pairs(&[(2.0, 1.0), (20.0, 10.0), (3.0, 6.0)]);
+        assert_eq!(found, (Spread { median: 2.0, least: 0.5, most: 2.0 }, [3.0, 6.0]));
     }
 
     #[test]

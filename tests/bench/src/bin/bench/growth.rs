@@ -35,6 +35,10 @@ const LIMITS: &[(&str, &str)] = &[
     ("ONCEGATE_STORE__TIMEOUT", "10s"),
 ];
 
+/// Idle connections are kept for as long as `gwfloor` keeps them, by the default of its library. With the
+/// gateway's default they end between two turns, and only the gateway would have to connect again.
+const UPSTREAM: &str = "max_requests = 12000\nkeepalive_timeout = \"90s\"\n";
+
 /// Something of which there can be more.
 struct Growth {
     of: &'static str,
@@ -101,7 +105,10 @@ pub(crate) fn slopes(trial: &Trial<'_>) -> Result<Vec<Finding>> {
     let find = |growth: &Growth| -> Result<Finding> {
         let mut costs = Vec::new();
         for size in growth.sizes {
-            let costs_us = growth.costs_us(*size, trial, upstream.address, &redis.url())?;
+            let gateway = growth.gateway(*size, trial, upstream.address, &redis.url())?;
+            let turn = |number| growth.turn_us(*size, &gateway, number);
+            turn(0)?;
+            let costs_us = (1..=trial.rounds.min(3)).map(turn).collect::<Result<_>>()?;
             costs.push((*size, Spread::of(costs_us).median));
         }
         let slope = steepest(&costs);
@@ -114,24 +121,29 @@ pub(crate) fn slopes(trial: &Trial<'_>) -> Result<Vec<Finding>> {
     let failed = |why: anyhow::Error| Finding::failed("P8", &why);
     let mut found: Vec<Finding> =
         GROWTHS.iter().map(|growth| find(growth).unwrap_or_else(failed)).collect();
-    let busy = under_way(trial, upstream.address, &redis.url());
-    found.push(busy.unwrap_or_else(failed));
+    let busy = |size: &u64| under_way(*size, trial, upstream.address, &redis.url());
+    found.extend(UNDER_WAY.sizes.iter().map(|size| busy(size).unwrap_or_else(failed)));
     Ok(found)
 }
 
-/// The largest ratio to a minimal gateway.
-fn under_way(trial: &Trial<'_>, upstream: SocketAddr, redis: &str) -> Result<Finding> {
-    let mut says = format!("CPU by {}, to a minimal gateway; µs for one request", UNDER_WAY.of);
-    let mut ratios = Vec::new();
-    for size in UNDER_WAY.sizes {
-        let cost_us = Spread::of(UNDER_WAY.costs_us(*size, trial, upstream, redis)?).median;
-        let floor = floor(trial, upstream, redis)?;
-        let least_us = Spread::of(UNDER_WAY.turns_us(*size, trial, &floor, "floor")?).median;
-        write!(says, ", {size}: {cost_us:.0} and {least_us:.0}")?;
-        ratios.push(cost_us / least_us);
-    }
-    let worst = ratios.into_iter().fold(f64::NEG_INFINITY, f64::max);
-    Ok(Finding::new("P8", says, Limit::AtMost(1.2), Spread::of(vec![worst])))
+/// The ratio to a minimal gateway. Both take turns.
+fn under_way(size: u64, trial: &Trial<'_>, upstream: SocketAddr, redis: &str) -> Result<Finding> {
+    let gateway = UNDER_WAY.gateway(size, trial, upstream, redis)?;
+    // Each has an upstream of its own: one may not have descriptors for the connections of both.
+    let scratch = trial.scratch.join("floor");
+    let upstream = nginx::upstream(&scratch)?;
+    let floor = floor(trial, upstream.address, redis)?;
+    let pair = |number| -> Result<(f64, f64)> {
+        Ok((UNDER_WAY.turn_us(size, &gateway, number)?, UNDER_WAY.turn_us(size, &floor, number)?))
+    };
+    pair(0)?;
+    let pairs: Vec<_> = (1..=trial.rounds.min(5)).map(pair).collect::<Result<_>>()?;
+    let (ratio, [cost_us, least_us]) = Spread::of_pairs(&pairs);
+    let says = format!(
+        "{size} {}: CPU, to a minimal gateway: {cost_us:.0} and {least_us:.0} µs",
+        UNDER_WAY.of
+    );
+    Ok(Finding::new("P8", says, Limit::AtMost(1.2), ratio))
 }
 
 fn floor(trial: &Trial<'_>, upstream: SocketAddr, redis: &str) -> Result<Process> {
@@ -151,40 +163,33 @@ fn steepest(costs: &[(u64, f64)]) -> f64 {
 }
 
 impl Growth {
-    /// Processor time of a new gateway for one request, several times.
-    fn costs_us(
+    /// A new gateway for this size.
+    fn gateway(
         &self,
         size: u64,
         trial: &Trial<'_>,
         upstream: SocketAddr,
         redis: &str,
-    ) -> Result<Vec<f64>> {
+    ) -> Result<Process> {
         let setup = Setup {
-            name: &format!("{}-{size}", self.of.replace(' ', "-")),
+            name: &self.name(size),
             store: redis,
             more: &(self.policies)(size),
-            upstream_fields: "max_requests = 12000\n",
+            upstream_fields: UPSTREAM,
             environment: LIMITS,
             ..Setup::default()
         };
-        let gateway = gateway::start(&setup, upstream, trial.scratch)?;
-        self.turns_us(size, trial, &gateway, setup.name)
+        gateway::start(&setup, upstream, trial.scratch)
     }
 
-    fn turns_us(
-        &self,
-        size: u64,
-        trial: &Trial<'_>,
-        server: &Process,
-        name: &str,
-    ) -> Result<Vec<f64>> {
-        let turn = |number: usize| {
-            let label = format!("{name}-{size}-{number}");
-            cost_us(server, &label, &(self.load)(size))
-                .with_context(|| format!("{size} {}", self.of))
-        };
-        turn(0)?;
-        (1..=trial.rounds.min(3)).map(turn).collect()
+    /// Processor time for one request. Turn 0 warms up.
+    fn turn_us(&self, size: u64, server: &Process, number: usize) -> Result<f64> {
+        let label = format!("{}-{number}", self.name(size));
+        cost_us(server, &label, &(self.load)(size)).with_context(|| format!("{size} {}", self.of))
+    }
+
+    fn name(&self, size: u64) -> String {
+        format!("{}-{size}", self.of.replace(' ', "-"))
     }
 }
 

@@ -7,9 +7,11 @@
 //! `bench --only P2` measures one target in well under a minute.
 
 mod capacity;
+mod fairness;
 mod field;
 mod gateway;
 mod growth;
+mod load;
 mod memory;
 mod merging;
 mod nginx;

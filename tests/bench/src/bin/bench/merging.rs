@@ -3,15 +3,14 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use anyhow::{Result, ensure};
 use oncegate_bench::{Finding, Limit, Spread};
 
-use crate::gateway::{self, Setup, beside_us};
+use crate::gateway::{self, Setup};
+use crate::load::Sending;
 use crate::nginx;
 use crate::process::Process;
-use crate::series::Report;
 use crate::trials::Trial;
 
 /// A table is written every 30,000 operations or so, and a few make a merge.
@@ -56,14 +55,8 @@ pub(crate) fn throughput(trial: &Trial<'_>) -> Result<Vec<Finding>> {
 }
 
 fn executions(gateway: &Process, turn: usize) -> Result<f64> {
-    let output = Command::new(beside_us("volley")?)
-        .arg(gateway.address.to_string())
-        .args(["--keys", "fresh", "--label", &format!("merging-{turn}")])
-        .args(["--requests", &REQUESTS.to_string()])
-        .output()?;
-    let report: Report = serde_json::from_slice(&output.stdout)?;
-    ensure!(report.bad([200; 2]) == 0, "not all was executed: {:?}", report.statuses);
-    Ok(report.per_second)
+    let load = format!("--keys fresh --label merging-{turn} --requests {REQUESTS}");
+    Ok(Sending::start(gateway, &load)?.answered(200)?.per_second)
 }
 
 /// The files of all tables.

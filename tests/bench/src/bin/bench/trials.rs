@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::Result;
 use oncegate_bench::Finding;
 
-use crate::{capacity, growth, memory, merging, start, wire};
+use crate::{capacity, fairness, growth, memory, merging, start, wire};
 
 /// How a trial is to be done.
 pub(crate) struct Trial<'a> {
@@ -23,6 +23,7 @@ type Run = fn(&Trial<'_>) -> Result<Vec<Finding>>;
 pub(crate) const TRIALS: &[(&str, Run)] = &[
     ("P6", wire::commands),
     ("P10", start::first_answer),
+    ("P12", fairness::beside_large_json),
     ("P9", merging::throughput),
     ("P7", memory::idle_connections),
     ("P7", memory::many_keys),

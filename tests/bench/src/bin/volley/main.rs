@@ -68,6 +68,9 @@ struct Arguments {
     /// Size of the JSON that is sent.
     #[arg(long, default_value_t = 1024)]
     body_bytes: usize,
+    /// The JSON is a list of small objects, which takes longer to compare than one long text.
+    #[arg(long)]
+    many_values: bool,
     /// What the server speaks.
     #[arg(long, value_enum, default_value_t = Speech::Http)]
     speech: Speech,

@@ -93,8 +93,18 @@ fn http(arguments: &Arguments) -> (Vec<u8>, usize) {
     }
     head.push_str("\r\n");
     let mut template = head.into_bytes();
-    template.extend(order(arguments.body_bytes));
+    let body = if arguments.many_values { lines } else { order };
+    template.extend(body(arguments.body_bytes));
     (template, digits)
+}
+
+/// A list of as many order lines as fit into so many bytes, and spaces after it.
+fn lines(bytes: usize) -> Vec<u8> {
+    const LINE: &str = r#"{"sku":"A-1047","quantity":2,"price":19.99}"#;
+    let count = bytes.saturating_sub(1) / (LINE.len() + 1);
+    let mut list = format!("[{}]", vec![LINE; count].join(",")).into_bytes();
+    list.resize(bytes, b' ');
+    list
 }
 
 /// An order of so many bytes; of fewer than it takes, something that is no JSON.
