@@ -5,14 +5,14 @@
 //! of its own: one for each processor, since more of them would not be faster. The system shares the
 //! processors between them and the threads that serve.
 
-use std::num::NonZero;
 use std::panic::resume_unwind;
 use std::sync::Arc;
-use std::thread::available_parallelism;
 
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
+
+use crate::cores;
 
 /// See the module.
 #[derive(Debug)]
@@ -20,7 +20,7 @@ pub(crate) struct Aside(Arc<Semaphore>);
 
 impl Default for Aside {
     fn default() -> Self {
-        Self(Arc::new(Semaphore::new(available_parallelism().map_or(1, NonZero::get))))
+        Self(Arc::new(Semaphore::new(cores::count())))
     }
 }
 

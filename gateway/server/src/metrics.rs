@@ -262,7 +262,6 @@ impl OperationMetrics {
 
 #[cfg(test)]
 mod tests {
-
     use super::*;
 
     /// Operators, dashboards and alerts rely on the page.

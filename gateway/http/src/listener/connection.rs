@@ -480,3 +480,22 @@ impl Drop for Unanswered<'_> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_is_quiet_only_after_its_last_answer() {
+        let conversation = Conversation::new();
+        let requests = [conversation.begin(), conversation.begin()];
+        let waiting =
+            tokio::spawn(async move { quiet(&conversation, pin!(sleep(REST_AFTER))).await });
+        for request in requests {
+            sleep(LOOK_AGAIN * 10).await;
+            assert!(!waiting.is_finished());
+            drop(request);
+        }
+        timeout(LOOK_AGAIN * 2, waiting).await.expect("woken by the answer").expect("no panic");
+    }
+}

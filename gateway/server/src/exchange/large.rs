@@ -16,7 +16,9 @@ pub(super) async fn refile(keyed: &mut Keyed) -> bool {
     }
     let Buffered { context, view, .. } = &keyed.buffered;
     let context = context.comparing(LargeValues::Whole);
-    let (_, filed) = filed(keyed.buffered.again(context, Arc::clone(view))).await;
+    // A view of its own: what is parsed into a shared one would be freed on the thread that serves.
+    let view = Arc::new(view.with_route(&view.route));
+    let (_, filed) = filed(keyed.buffered.again(context, view)).await;
     let Ok(other) = filed else { return false };
     keyed.filings = other.filings;
     true

@@ -106,7 +106,7 @@ impl Breaker {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        // Each change is a single assignment: nothing is half done after a panic.
+        // Nothing panics between the assignments of one change, so none is left half done.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -351,3 +351,23 @@ async fn a_large_body_fits_the_record_of_an_earlier_version() {
         assert_eq!(reply.outcome, expected);
     }
 }
+
+#[tokio::test]
+async fn what_was_made_of_a_body_is_freed_before_the_request_goes_on() {
+    /// `{}` as gzip.
+    const BODY: &[u8] =
+        b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x02\x03\xab\xae\x05\x00\x43\xbf\xa6\xa3\x02\x00\x00\x00";
+    let gateway = gateway(&Plan::default()).await;
+    let Keyed { buffered, .. } = *keyed(&gateway, both());
+    let mut view = plugin_host::Request { body: BODY.into(), ..plugin_host::Request::default() };
+    for (name, value) in
+        [("idempotency-key", "k"), ("authorization", "a"), ("content-encoding", "gzip")]
+    {
+        view.headers.insert(name, HeaderValue::from_static(value));
+    }
+    let unpacked = Arc::downgrade(view.unpacked(1024).expect("gzip"));
+    let keyed = derive::derive(Buffered { view: Arc::new(view), ..buffered }).await;
+    let Ok(keyed) = keyed else { panic!("no key") };
+    assert_eq!(unpacked.strong_count(), 0);
+    assert_eq!(keyed.buffered.body(), BODY);
+}
