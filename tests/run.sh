@@ -5,6 +5,8 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 at_once=${ONCEGATE_TESTS_AT_ONCE:-3}
+# The same inputs in every run, so that a failure can be repeated. `make fuzz` tries new ones.
+export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-1}
 out=$(mktemp -d)
 trap 'rm -rf "$out"' EXIT
 

@@ -11,6 +11,9 @@ use oncegate_policy::{Environment, JsonPointer, PathPattern, Source, canonical, 
 use oncegate_store::record::{Stored, decode, decode_answer, encode, encode_answer};
 use proptest::prelude::*;
 
+/// The HTTP library takes no longer URI. The gateway answers such a path with 400 or 414.
+const URI_BYTES_MAX: usize = 65_534;
+
 fn texts(texts: &[&str]) -> Vec<Vec<u8>> {
     texts.iter().map(|text| text.as_bytes().to_vec()).collect()
 }
@@ -51,7 +54,7 @@ proptest! {
             let again = canonical(&once).expect("a canonical path is one");
             prop_assert_eq!(&once, &again);
             prop_assert!(!once.contains("//") && !once.contains("/../") && !once.contains('\\'));
-            prop_assert!(once.parse::<http::Uri>().is_ok(), "{}", once);
+            prop_assert!(once.len() > URI_BYTES_MAX || once.parse::<http::Uri>().is_ok(), "{}", once);
         }
     }
 

@@ -102,3 +102,19 @@ pub(crate) fn host_name(parts: &http::request::Parts) -> Option<String> {
     };
     Some(named.to_ascii_lowercase())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_that_is_too_long_when_it_is_encoded_is_refused() {
+        let status_of = |signs: usize| {
+            let request = Request::post(format!("/{}", "+".repeat(signs))).body(());
+            let (mut parts, ()) = request.expect("a request").into_parts();
+            canonicalise(&mut parts).map_err(|problem| problem.status())
+        };
+        assert_eq!(status_of(21_844), Ok(()));
+        assert_eq!(status_of(21_845), Err(400));
+    }
+}
