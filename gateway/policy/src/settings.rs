@@ -278,6 +278,8 @@ pub struct PluginLimits {
     pub stack: usize,
     /// Elements of all tables together.
     pub table_elements: usize,
+    /// Instances of all plugins at the same time.
+    pub instances: u32,
     /// One in so many decisions is asked for twice; 0 is never.
     pub recheck_one_in: u64,
 }

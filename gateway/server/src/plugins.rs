@@ -21,6 +21,7 @@ pub fn host_or_cache(
         component_bytes: asked.component_size,
         stack_bytes: asked.stack,
         table_elements: asked.table_elements,
+        concurrent_instances: asked.instances,
         recheck_one_in: asked.recheck_one_in,
         ..Limits::default()
     };

@@ -321,6 +321,12 @@ table! {
             default 20_000;
             from 100 to 1_000_000;
         },
+        /// Instances of all plugins together that exist at the same time. More calls wait, for `wall_time`
+        /// at most. Each instance reserves about 12 GiB of address space, which is not memory.
+        "instances" => instances: usize {
+            default 32;
+            from 2 to 1_024;
+        },
         /// Ask a fresh instance for one in so many decisions of a plugin a second time. If the two
         /// differ, the request fails with reason `non-deterministic`, which is logged and counted. 0 is
         /// never.

@@ -90,6 +90,7 @@ fn limits(document: &PluginLimitsDocument) -> PluginLimits {
         component_size: document.component_size.value.0,
         stack: document.stack.value.0,
         table_elements: document.table_elements.value,
+        instances: u32::try_from(document.instances.value).unwrap_or(u32::MAX),
         recheck_one_in: document.recheck_one_in.value as u64,
     }
 }
