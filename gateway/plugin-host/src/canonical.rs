@@ -14,11 +14,13 @@ use std::fmt::Write as _;
 
 use struson::reader::{JsonReader, JsonStreamReader, ReaderError, ReaderSettings, ValueType};
 
+use crate::yielding;
+
 /// The deepest nesting of arrays and objects that is read.
 const DEPTH_MAX: u32 = 128;
 
 /// A JSON value, with members sorted and numbers already in their final text.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Json {
     Null,
     Bool(bool),
@@ -26,6 +28,26 @@ pub(crate) enum Json {
     String(Box<str>),
     Array(Vec<Json>),
     Object(Vec<(Box<str>, Json)>),
+}
+
+impl Clone for Json {
+    fn clone(&self) -> Self {
+        yielding::step();
+        match self {
+            Self::Null => Self::Null,
+            Self::Bool(value) => Self::Bool(*value),
+            Self::Number(text) => Self::Number(text.clone()),
+            Self::String(text) => Self::String(text.clone()),
+            Self::Array(items) => Self::Array(items.clone()),
+            Self::Object(members) => Self::Object(members.clone()),
+        }
+    }
+}
+
+impl Drop for Json {
+    fn drop(&mut self) {
+        yielding::step();
+    }
 }
 
 /// Why some bytes have no canonical form.
@@ -107,6 +129,7 @@ impl Json {
     }
 
     fn write(&self, out: &mut String) {
+        yielding::step();
         match self {
             Self::Null => out.push_str("null"),
             Self::Bool(true) => out.push_str("true"),
@@ -157,6 +180,7 @@ fn pruned_child(
 }
 
 fn read(reader: &mut JsonStreamReader<&[u8]>) -> Result<Json, JsonError> {
+    yielding::step();
     Ok(match reader.peek()? {
         ValueType::Null => {
             reader.next_null()?;

@@ -74,9 +74,10 @@ fn pointers(argument: &str) -> Result<(String, Vec<String>), PartError> {
 
 /// A JSON array of texts.
 fn texts(array: &str) -> Option<Vec<String>> {
-    let Ok(Json::Array(items)) = Json::parse(array.as_bytes()) else { return None };
-    let text = |item| if let Json::String(text) = item { Some(text.into_string()) } else { None };
-    items.into_iter().map(text).collect()
+    let Ok(Json::Array(items)) = &Json::parse(array.as_bytes()) else { return None };
+    let text =
+        |item: &Json| if let Json::String(text) = item { Some(text.to_string()) } else { None };
+    items.iter().map(text).collect()
 }
 
 /// One element. Of chosen values, one that is absent is not one that is null.

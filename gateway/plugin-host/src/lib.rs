@@ -68,6 +68,7 @@ mod ticker;
 mod trap;
 mod unpacked;
 mod wasi;
+mod yielding;
 
 pub use compile_cache::{CacheCounts, CompileCache};
 pub use content::content;
@@ -87,3 +88,4 @@ pub use remarks::Remark;
 pub use request::{Answer, Cache, Request};
 pub use settlement::Settlement;
 pub use source::{PluginSource, Wasi};
+pub use yielding::yielding;

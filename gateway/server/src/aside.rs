@@ -8,6 +8,7 @@
 use std::panic::resume_unwind;
 use std::sync::Arc;
 
+use oncegate_plugin_host::yielding;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
@@ -35,7 +36,7 @@ impl Aside {
         let runtime = Handle::current();
         let running = spawn_blocking(move || {
             let _turn = turn;
-            runtime.block_on(work)
+            yielding(|| runtime.block_on(work))
         });
         match running.await.map_err(tokio::task::JoinError::try_into_panic) {
             Ok(done) => done,

@@ -1,0 +1,93 @@
+//! A long computation offers its processor to other threads.
+//!
+//! A thread that wakes up on a busy processor may have to wait for the scheduler's next tick, which is often
+//! 4 ms away. A lower priority would shorten that, too, but then a busy gateway would hardly compute at all.
+
+use std::cell::Cell;
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// The least time between two offers.
+const TURN: Duration = Duration::from_micros(100);
+/// Steps between two readings of the clock.
+const STEPS: u32 = 128;
+
+thread_local! {
+    /// Until the next reading. 0 on a thread that does not yield.
+    static STEPS_LEFT: Cell<u32> = const { Cell::new(0) };
+    static TURN_ENDS: Cell<Option<Instant>> = const { Cell::new(None) };
+}
+
+/// Runs `work`. While it reads, copies, writes or frees JSON, threads that wait for this processor go first.
+/// Not for a thread that serves: all of its requests would wait.
+pub fn yielding<T>(work: impl FnOnce() -> T) -> T {
+    struct Restore(u32);
+    impl Drop for Restore {
+        fn drop(&mut self) {
+            STEPS_LEFT.set(self.0);
+        }
+    }
+    let _restore = Restore(STEPS_LEFT.replace(STEPS));
+    // This thread may have taken the processor from the one that woke it.
+    offer();
+    work()
+}
+
+/// A small part of a computation is done.
+#[inline]
+pub(crate) fn step() {
+    match STEPS_LEFT.get() {
+        0 => {}
+        1 => offer(),
+        left => STEPS_LEFT.set(left - 1),
+    }
+}
+
+#[cold]
+fn offer() {
+    STEPS_LEFT.set(STEPS);
+    let offered = Instant::now();
+    if TURN_ENDS.get().is_none_or(|end| offered >= end) {
+        thread::yield_now();
+        TURN_ENDS.set(Some(end_of_turn(offered, Instant::now())));
+    }
+}
+
+/// A turn is at least as long as the wait before it, so that offers take about half of the time at most.
+fn end_of_turn(offered: Instant, back: Instant) -> Instant {
+    back + TURN.max(back - offered)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::canonical::Json;
+
+    fn offers(work: impl FnOnce()) -> bool {
+        TURN_ENDS.set(None);
+        work();
+        TURN_ENDS.get().is_some()
+    }
+
+    #[test]
+    fn work_on_json_yields_only_where_that_was_asked_for() {
+        let text = format!("[{}0]", "0,".repeat(STEPS as usize));
+        let phases = || {
+            let mut json = None;
+            [
+                offers(|| json = Json::parse(text.as_bytes()).ok()),
+                offers(|| assert_eq!(json.as_ref().map(Json::to_text).as_ref(), Some(&text))),
+                offers(|| drop(json)),
+            ]
+        };
+        assert_eq!(yielding(phases), [true; 3]);
+        assert_eq!(phases(), [false; 3]);
+    }
+
+    #[test]
+    fn a_long_wait_is_followed_by_a_long_turn() {
+        let (start, wait) = (Instant::now(), Duration::from_millis(4));
+        assert_eq!(end_of_turn(start, start), start + TURN);
+        assert_eq!(end_of_turn(start, start + wait), start + 2 * wait);
+    }
+}
