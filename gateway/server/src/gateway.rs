@@ -27,6 +27,7 @@ use crate::metrics::Metrics;
 use crate::origins::Origins;
 use crate::overload::Overload;
 use crate::recording::Recordings;
+use crate::running::Running;
 use crate::sharded::Sharded;
 use crate::sightings::Sightings;
 use crate::traces::Traces;
@@ -64,6 +65,8 @@ pub(crate) struct Gateway {
     pub(crate) decisions: Decisions,
     /// Where each request leaves a line, if it does.
     pub(crate) access_log: Option<AccessLog>,
+    /// Operations whose upstream call is under way.
+    pub(crate) running: Running,
     /// Callers that wait for another's answer.
     pub(crate) waiting: Arc<Waiting>,
     /// Where resolutions of unknown keys are written down.
@@ -126,6 +129,7 @@ impl Gateway {
             traces: None,
             decisions: Decisions::default(),
             access_log: None,
+            running: Running::default(),
             waiting: Arc::default(),
             audit: Audit::new(settings.admin.audit_log.clone()),
             probes: Probes::default(),

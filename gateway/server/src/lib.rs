@@ -34,6 +34,7 @@ mod problem;
 mod recording;
 mod reload;
 mod resolution;
+mod running;
 mod sharded;
 mod sightings;
 mod traces;

@@ -66,6 +66,8 @@ pub(crate) async fn forward(granted: Granted) -> Result<Called, Exit> {
     let permit = permit.dispatch(guard.lease, lease_ends);
     reached(Step::Sending);
     let lease = permit.held().lease_ends.clone();
+    let filing = &keyed.filings.current;
+    let _calling = context.gateway.running.begin(filing.identity, filing.fingerprint);
     let Buffered { parts, view, .. } = &mut keyed.buffered;
     let outcome = permit.renewing(pin!(call(&context, parts, &view.body, &lease))).await;
     Ok(Called { permit, keyed, outcome })

@@ -88,9 +88,24 @@ async fn ask_as_told(keyed: &Keyed) -> Result<Asked, NoAnswer> {
 
 async fn ask_or_wait(keyed: &Keyed, on_unknown: OnUnknown) -> Result<Asked, NoAnswer> {
     match keyed.buffered.context.guard().in_flight {
-        InFlight::Conflict => ask(keyed, on_unknown).await,
+        InFlight::Conflict => ask_unless_running(keyed, on_unknown).await,
         InFlight::Wait(patience) => Box::pin(ask_and_wait(keyed, on_unknown, patience)).await,
     }
+}
+
+/// See [`crate::running`].
+async fn ask_unless_running(keyed: &Keyed, on_unknown: OnUnknown) -> Result<Asked, NoAnswer> {
+    let running = &keyed.buffered.context.gateway.running;
+    let Filing { identity, fingerprint, .. } = &keyed.filings.current;
+    let now = Instant::now();
+    if let Some(verdict) = running.verdict(identity, fingerprint, now) {
+        return Ok(Asked::Refused { verdict, identity: *identity });
+    }
+    let asked = ask(keyed, on_unknown).await;
+    if let Ok(Asked::Refused { verdict, .. }) = &asked {
+        running.remember(identity, fingerprint, verdict, now);
+    }
+    asked
 }
 
 /// Before a caller is told "unknown", or on a `retry` route runs the operation again, the

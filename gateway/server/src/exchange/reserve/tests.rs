@@ -371,3 +371,59 @@ async fn what_was_made_of_a_body_is_freed_before_the_request_goes_on() {
     assert_eq!(unpacked.strong_count(), 0);
     assert_eq!(keyed.buffered.body(), BODY);
 }
+
+/// The outcome of a repeat while the store refuses its next call: `StoreError` if it was asked.
+async fn repeated(gateway: &Arc<Gateway>, plan: &Plan, filing: Filing) -> Outcome {
+    plan.then([Fault::Refused]);
+    refused(gateway, filing.into()).await
+}
+
+/// A gateway whose store has a running operation.
+async fn busy_gateway() -> (Arc<Gateway>, Plan) {
+    let plan = Plan::default();
+    let gateway = gateway(&plan).await;
+    others(&gateway, NEW, None).await;
+    (gateway, plan)
+}
+
+#[tokio::test(start_paused = true)]
+async fn repeats_of_what_runs_here_ask_the_store_once_in_100_ms() {
+    let (gateway, plan) = busy_gateway().await;
+    let _calling = gateway.running.begin(NEW, FINGERPRINT);
+    assert_eq!(repeated(&gateway, &plan, filing(NEW)).await, Outcome::StoreError);
+    assert_eq!(refused(&gateway, filing(NEW).into()).await, Outcome::InProgress);
+    tokio::time::advance(Duration::from_millis(99)).await;
+    assert_eq!(repeated(&gateway, &plan, filing(NEW)).await, Outcome::InProgress);
+    tokio::time::advance(Duration::from_millis(1)).await;
+    assert_eq!(repeated(&gateway, &plan, filing(NEW)).await, Outcome::StoreError);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repeat_of_what_runs_elsewhere_always_asks_the_store() {
+    let (gateway, plan) = busy_gateway().await;
+    assert_eq!(refused(&gateway, filing(NEW).into()).await, Outcome::InProgress);
+    assert_eq!(repeated(&gateway, &plan, filing(NEW)).await, Outcome::StoreError);
+}
+
+#[tokio::test(start_paused = true)]
+async fn another_request_and_a_repeat_after_the_call_ask_the_store() {
+    let (gateway, plan) = busy_gateway().await;
+    let calling = gateway.running.begin(NEW, FINGERPRINT);
+    assert_eq!(refused(&gateway, filing(NEW).into()).await, Outcome::InProgress);
+    let other = Filing { fingerprint: OTHER, ..filing(NEW) };
+    assert_eq!(refused(&gateway, other.into()).await, Outcome::Mismatch);
+    drop(calling);
+    assert_eq!(repeated(&gateway, &plan, filing(NEW)).await, Outcome::StoreError);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repeat_asks_the_store_when_the_lease_may_be_over() {
+    let (gateway, plan) = busy_gateway().await;
+    let _calling = gateway.running.begin(NEW, FINGERPRINT);
+    let lease_left = Duration::from_millis(5);
+    let verdict = ReserveVerdict::Busy { running_for: KEPT, lease_left };
+    gateway.running.remember(&NEW, &FINGERPRINT, &verdict, Instant::now());
+    assert_eq!(repeated(&gateway, &plan, filing(NEW)).await, Outcome::InProgress);
+    tokio::time::advance(lease_left).await;
+    assert_eq!(repeated(&gateway, &plan, filing(NEW)).await, Outcome::StoreError);
+}

@@ -1,0 +1,92 @@
+//! The operations for which this gateway is calling the upstream, and what the store last said of them.
+//!
+//! Impatient clients send many repeats of one key, and all of them would go to one shard of the store. When
+//! the store has answered "in progress" for such an operation, the next repeats get that answer from here.
+//!
+//! This can only refuse an execution. An entry is removed before its operation's end is recorded, so a
+//! client that has seen the end is not told "in progress". Operations of other gateways have no entry,
+//! because their end is not known here.
+
+use std::collections::HashMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use oncegate_core::{Fingerprint, Identity, ReserveVerdict};
+use tokio::time::Instant;
+
+/// After this the store is asked again: it may have lost the record.
+const VERDICT_AGE_MAX: Duration = Duration::from_millis(100);
+/// So that threads seldom wait for the same lock.
+const PARTS: usize = 16;
+
+/// See the module. `overload.max_running` limits its size.
+#[derive(Default)]
+pub(crate) struct Running([Mutex<HashMap<Identity, Entry>>; PARTS]);
+
+struct Entry {
+    fingerprint: Fingerprint,
+    busy: Option<Busy>,
+}
+
+#[derive(Clone, Copy)]
+struct Busy {
+    asked_at: Instant,
+    running_for: Duration,
+    lease_left: Duration,
+}
+
+/// One upstream call. Dropping it removes the entry.
+pub(crate) struct Calling<'a> {
+    running: &'a Running,
+    identity: Identity,
+}
+
+impl Running {
+    /// The upstream is about to be called for this request.
+    pub(crate) fn begin(&self, identity: Identity, fingerprint: Fingerprint) -> Calling<'_> {
+        self.part(&identity).insert(identity, Entry { fingerprint, busy: None });
+        Calling { running: self, identity }
+    }
+
+    /// Keeps the store's verdict on a request, if that is "busy" and the same request runs here.
+    pub(crate) fn remember(
+        &self,
+        identity: &Identity,
+        fingerprint: &Fingerprint,
+        verdict: &ReserveVerdict,
+        asked_at: Instant,
+    ) {
+        if let ReserveVerdict::Busy { running_for, lease_left } = *verdict
+            && let Some(entry) = self.part(identity).get_mut(identity)
+            && entry.fingerprint == *fingerprint
+        {
+            entry.busy = Some(Busy { asked_at, running_for, lease_left });
+        }
+    }
+
+    /// The verdict on a repeat. `None` if the store has to be asked.
+    pub(crate) fn verdict(
+        &self,
+        identity: &Identity,
+        fingerprint: &Fingerprint,
+        now: Instant,
+    ) -> Option<ReserveVerdict> {
+        let is_same = |entry: &&Entry| entry.fingerprint == *fingerprint;
+        let busy = self.part(identity).get(identity).filter(is_same)?.busy?;
+        let age = now.saturating_duration_since(busy.asked_at);
+        (age < VERDICT_AGE_MAX.min(busy.lease_left)).then(|| ReserveVerdict::Busy {
+            running_for: busy.running_for + age,
+            lease_left: busy.lease_left.saturating_sub(age),
+        })
+    }
+
+    fn part(&self, identity: &Identity) -> MutexGuard<'_, HashMap<Identity, Entry>> {
+        self.0[usize::from(identity.0[0]) % PARTS].lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Calling<'_> {
+    fn drop(&mut self) {
+        self.running.part(&self.identity).remove(&self.identity);
+    }
+}
