@@ -104,9 +104,9 @@ bench-full: setup-bench-full build-release
 bench-parts: setup-run
 	$(CARGO) bench --locked --package oncegate-bench --bench parts
 
-## Fails when a part takes a tenth more instructions than tests/bench/instructions.txt says, which
-## KEEP=keep writes anew.
-bench-instructions: setup-bench-instructions
+## Fails when a request or a part of it takes a tenth more instructions than tests/bench/instructions.txt
+## says, which KEEP=keep writes anew.
+bench-instructions: setup-bench-instructions build
 	@tests/bench/instructions.sh $(KEEP)
 
 ## The console in a real browser; screenshots go to target/console.

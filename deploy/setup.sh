@@ -99,7 +99,12 @@ case "${1:-run}" in
     need_file /usr/include/openssl/ssl.h libssl-dev
     python3 -c 'import ensurepip' 2>/dev/null || missing+=(python3-venv)
     ;;
-  bench-instructions) need valgrind valgrind ;;
+  bench-instructions)
+    need valgrind valgrind
+    need redis-server redis-server
+    need nginx nginx-light
+    need_file /usr/lib/nginx/modules/ngx_http_lua_module.so libnginx-mod-http-lua
+    ;;
   events)
     need redis-server redis-server
     [ -n "$(ls /usr/lib/postgresql/*/bin/initdb 2>/dev/null)" ] || missing+=(postgresql)

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Instructions for one call of each part that `benches/parts.rs` measures without running a plugin,
-# beside the numbers that are kept in `instructions.txt`. Fails when a part takes more than a tenth more
-# than that. `instructions.sh keep` writes the numbers anew.
+# Instructions for one call of each part that `benches/parts.rs` measures without running a plugin, and
+# for whole requests in the gateway of `make build`, beside the numbers that are kept in `instructions.txt`.
+# Fails when one takes over a tenth more than that. `instructions.sh keep` writes the numbers anew.
 #
-# Two runs that differ in the number of calls alone are subtracted, so that the start does not count.
+# For a part, two runs with different numbers of calls are subtracted, so that the start does not count.
 # Numbers vary by less than one in a hundred, and those of routes by three, since maps have other seeds
 # in every process. valgrind shows programs one and the same processor, so the machine hardly matters;
 # the compiler does, and rust-toolchain.toml pins it.
@@ -41,6 +41,7 @@ counted() { # part, calls
 measured=$(for part in "${parts[@]}"; do
   echo "$part $((($(counted "$part" $many) - $(counted "$part" $few)) / (many - few)))"
 done)
+measured+=$'\n'$("${CARGO_TARGET_DIR:-target}/debug/bench" --instructions)
 
 if [ "${1:-}" = keep ]; then
   echo "$measured" >"$kept"

@@ -5,8 +5,8 @@ use oncegate_bench::{Finding, Limit, Spread};
 
 use crate::gateway::{self, Setup};
 use crate::load::Sending;
-use crate::nginx;
 use crate::trials::Trial;
+use crate::{nginx, yardstick};
 
 const SMALL: &str = "--keys fresh --rate 500";
 const SMALL_REQUESTS: f64 = 1_500.0;
@@ -15,6 +15,32 @@ const LARGE: &str = "--keys fresh --path /large --body-bytes 1000000 --many-valu
 
 /// The 99th percentile of small requests while 1 MB of JSON is compared, to that without it.
 pub(crate) fn beside_large_json(trial: &Trial<'_>) -> Result<Vec<Finding>> {
+    let (ratio, [beside, alone]) = Spread::of_pairs(&percentiles(trial, Way::Gateway)?);
+    let says = format!(
+        "500/s beside 1 MB of JSON: 99th percentile, to that without it: {beside:.0} and {alone:.0} µs"
+    );
+    Ok(vec![Finding::new("P12", says, Limit::AtMost(2.0), ratio)])
+}
+
+/// The part of that which no gateway can avoid: as many large requests go through a plain proxy instead.
+pub(crate) fn beside_a_proxy(trial: &Trial<'_>) -> Result<Vec<Finding>> {
+    let (ratio, [beside, alone]) = Spread::of_pairs(&percentiles(trial, Way::Proxy)?);
+    let says = format!(
+        "500/s while a minimal proxy passes the large JSON on: 99th percentile, to that without it: \
+         {beside:.0} and {alone:.0} µs"
+    );
+    Ok(vec![Finding::new("F12", says, Limit::AtMost(2.0), ratio)])
+}
+
+/// Who gets the large requests.
+#[derive(Clone, Copy)]
+enum Way {
+    Gateway,
+    Proxy,
+}
+
+/// For each round, in µs: beside large requests, and alone.
+fn percentiles(trial: &Trial<'_>, way: Way) -> Result<Vec<(f64, f64)>> {
     let upstream = nginx::upstream(trial.scratch)?;
     let redis =
         oncegate_test_redis::RedisServer::builder().config("appendfsync", "everysec").start();
@@ -22,6 +48,7 @@ pub(crate) fn beside_large_json(trial: &Trial<'_>) -> Result<Vec<Finding>> {
         + "fingerprint = { mode = \"json\" }\n");
     let setup = Setup { name: "fairness", store: &redis.url(), more, ..Setup::default() };
     let gateway = &gateway::start(&setup, upstream.address, trial.scratch)?;
+    let proxy = &yardstick::start("hproxy", &[], upstream.address, trial.scratch)?;
     let p99_us = |label: String| -> Result<f64> {
         let load =
             format!("{SMALL} --requests {:.0} --label {label}", SMALL_REQUESTS * trial.share);
@@ -30,17 +57,17 @@ pub(crate) fn beside_large_json(trial: &Trial<'_>) -> Result<Vec<Finding>> {
     let mut pairs = Vec::new();
     for round in 0..trial.rounds {
         // Large requests are executed, and that of the round before has ended.
-        Sending::start(gateway, &format!("{LARGE} --requests 3 --label first-{round}"))?
-            .answered(200)?;
+        let first =
+            Sending::start(gateway, &format!("{LARGE} --requests 10 --label first-{round}"))?
+                .answered(200)?;
         let alone = p99_us(format!("alone-{round}"))?;
-        let mut large = Sending::start(gateway, &format!("{LARGE} --label large-{round}"))?;
+        let mut large = match way {
+            Way::Gateway => Sending::start(gateway, &format!("{LARGE} --label large-{round}"))?,
+            Way::Proxy => Sending::start(proxy, &format!("{LARGE} --rate {}", first.per_second))?,
+        };
         let beside = p99_us(format!("beside-{round}"))?;
         ensure!(!large.has_ended()?, "the large requests ended before the small ones");
         pairs.push((beside, alone));
     }
-    let (ratio, [beside, alone]) = Spread::of_pairs(&pairs);
-    let says = format!(
-        "500/s beside 1 MB of JSON: 99th percentile, to that without it: {beside:.0} and {alone:.0} µs"
-    );
-    Ok(vec![Finding::new("P12", says, Limit::AtMost(2.0), ratio)])
+    Ok(pairs)
 }

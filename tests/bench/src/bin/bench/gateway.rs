@@ -31,6 +31,8 @@ pub(crate) struct Setup<'a> {
     pub(crate) upstream_fields: &'a str,
     /// Settings that the measurement itself needs, such as room for its connections.
     pub(crate) environment: &'a [(&'a str, &'a str)],
+    /// A program that runs the gateway, and its arguments.
+    pub(crate) under: &'a [&'a str],
     /// Whether a route has the plugin from a file; making that takes a moment.
     pub(crate) third_party: bool,
 }
@@ -42,7 +44,9 @@ pub(crate) fn start(setup: &Setup<'_>, upstream: SocketAddr, scratch: &Path) -> 
     fs::create_dir_all(&directory)?;
     let file = directory.join("oncegate.toml");
     fs::write(&file, policy(setup, address, upstream, &directory)?)?;
-    let mut command = Command::new(program()?);
+    let mut words = setup.under.iter().map(PathBuf::from).chain([program()?]);
+    let mut command = Command::new(words.next().context("a program")?);
+    command.args(words);
     command.args(["serve", "--config"]).arg(&file).envs(setup.environment.iter().copied());
     Process::start(setup.name, &command, address, scratch)
 }

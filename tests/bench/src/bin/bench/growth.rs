@@ -11,10 +11,10 @@ use anyhow::{Context, Result, ensure};
 use oncegate_bench::{Finding, Limit, Spread};
 
 use crate::gateway::{self, Setup, beside_us};
-use crate::nginx;
-use crate::process::{Process, free_address};
+use crate::process::Process;
 use crate::series::Report;
 use crate::trials::Trial;
+use crate::{nginx, yardstick};
 
 /// Linear, and what two measurements of the same may differ by.
 const LINEAR: f64 = 1.1;
@@ -132,7 +132,7 @@ fn under_way(size: u64, trial: &Trial<'_>, upstream: SocketAddr, redis: &str) ->
     // Each has an upstream of its own: one may not have descriptors for the connections of both.
     let scratch = trial.scratch.join("floor");
     let upstream = nginx::upstream(&scratch)?;
-    let floor = floor(trial, upstream.address, redis)?;
+    let floor = yardstick::start("gwfloor", &["--redis", redis], upstream.address, &scratch)?;
     let pair = |number| -> Result<(f64, f64)> {
         Ok((UNDER_WAY.turn_us(size, &gateway, number)?, UNDER_WAY.turn_us(size, &floor, number)?))
     };
@@ -144,13 +144,6 @@ fn under_way(size: u64, trial: &Trial<'_>, upstream: SocketAddr, redis: &str) ->
         UNDER_WAY.of
     );
     Ok(Finding::new("P8", says, Limit::AtMost(1.2), ratio))
-}
-
-fn floor(trial: &Trial<'_>, upstream: SocketAddr, redis: &str) -> Result<Process> {
-    let address = free_address()?;
-    let mut command = Command::new(beside_us("gwfloor")?);
-    command.args(["--listen", &address.to_string(), "--upstream", &upstream.to_string()]);
-    Process::start("gwfloor", command.args(["--redis", redis]), address, trial.scratch)
 }
 
 /// Between neighbours.

@@ -11,12 +11,14 @@ mod fairness;
 mod field;
 mod gateway;
 mod growth;
+mod instructions;
 mod load;
 mod memory;
 mod merging;
 mod nginx;
 mod others;
 mod process;
+mod profile;
 mod report;
 mod rounds;
 mod series;
@@ -25,6 +27,7 @@ mod targets;
 mod trials;
 mod versions;
 mod wire;
+mod yardstick;
 
 use std::collections::BTreeSet;
 use std::env;
@@ -58,10 +61,20 @@ struct Arguments {
     /// A quarter of the requests: for a first impression.
     #[arg(long)]
     quick: bool,
+    /// Counts the instructions of whole requests with valgrind, instead of measuring times.
+    #[arg(long, exclusive = true)]
+    instructions: bool,
+    /// Shows where the time of a request goes, instead of measuring targets. Needs `perf`.
+    #[arg(long, conflicts_with_all = ["only", "contenders", "everybody", "quick"])]
+    profile: bool,
 }
 
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
+    let scratch = tempfile::Builder::new().prefix("oncegate-bench-").tempdir()?;
+    if arguments.instructions {
+        return instructions::print(scratch.path());
+    }
     let known: BTreeSet<&str> = RATIOS
         .iter()
         .map(|ratio| ratio.target)
@@ -71,6 +84,9 @@ fn main() -> Result<()> {
         ensure!(known.contains(target.as_str()), "no target {target}; there are {known:?}");
     }
     ensure!(arguments.rounds > 0, "--rounds: at least 1");
+    if arguments.profile {
+        return profile::print(scratch.path(), arguments.rounds);
+    }
     let all = arguments.only.is_empty() && arguments.contenders.is_empty();
     let chosen = |target: &str| {
         all && target.starts_with('P') || arguments.only.iter().any(|only| only == target)
@@ -88,7 +104,6 @@ fn main() -> Result<()> {
     }
     series.sort_by_key(|Series(contender, load)| (load.rate, load.keys, *contender));
 
-    let scratch = tempfile::Builder::new().prefix("oncegate-bench-").tempdir()?;
     let share = if arguments.quick { 0.25 } else { 1.0 };
     let mut rounds = Rounds::default();
     let mut table = String::new();

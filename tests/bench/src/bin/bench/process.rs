@@ -13,9 +13,10 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use oncegate_bench::cpu_of;
 
-const START_WITHIN: Duration = Duration::from_secs(30);
+/// Enough for a gateway under valgrind.
+const START_WITHIN: Duration = Duration::from_secs(600);
 const END_WITHIN: Duration = Duration::from_secs(3);
-const LOOK_EVERY: Duration = Duration::from_millis(2);
+pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(2);
 
 /// A server of this run, with everything that it starts itself. Ended when dropped.
 pub(crate) struct Process {
@@ -53,7 +54,7 @@ impl Process {
         Ok(process)
     }
 
-    fn pid(&self) -> u32 {
+    pub(crate) fn pid(&self) -> u32 {
         self.child.id()
     }
 

@@ -18,12 +18,13 @@ pub(crate) struct Trial<'a> {
 
 type Run = fn(&Trial<'_>) -> Result<Vec<Finding>>;
 
-/// Targets and how they are tried, the quick ones first. C1 checks a model, and is only tried when it
-/// is asked for.
+/// Targets and how they are tried, the quick ones first. F12 and C1 are no targets, and are only tried
+/// when they are asked for.
 pub(crate) const TRIALS: &[(&str, Run)] = &[
     ("P6", wire::commands),
     ("P10", start::first_answer),
     ("P12", fairness::beside_large_json),
+    ("F12", fairness::beside_a_proxy),
     ("P9", merging::throughput),
     ("P7", memory::idle_connections),
     ("P7", memory::many_keys),

@@ -1,0 +1,103 @@
+//! The processor's instructions for whole requests, counted by valgrind in all threads of a gateway.
+//!
+//! Requests are sent one after the other, so that each takes the same steps on a slow machine and on a fast
+//! one. What the gateway does by the clock only adds to a count, so the least of several turns is taken.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::thread::sleep;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::gateway::{self, Setup};
+use crate::load::Sending;
+use crate::nginx;
+use crate::process::{LOOK_EVERY, Process};
+
+const REQUESTS: u64 = 100;
+const TURNS: usize = 3;
+const ONE_BY_ONE: &str = "--connections 1 --seconds 300";
+/// An operation that runs for longer than the count takes.
+const RUNNING: &str = "--keys known --known 1 --path /slowest?seconds=600";
+
+/// Name, arguments of `volley`, and the status of the answers. `TURN` makes keys new.
+const KINDS: [(&str, &str, u16); 5] = [
+    ("passed_through", "--path /open", 200),
+    ("first", "--keys fresh --label TURN", 200),
+    ("by_plugin", "--keys fresh --label TURN --path /by-plugin", 200),
+    ("replay", "--keys known --known 1", 200),
+    ("in_progress", RUNNING, 409),
+];
+
+const SETTINGS: &[(&str, &str)] = &[
+    // valgrind refuses the address space of more.
+    ("ONCEGATE_PLUGIN_LIMITS__INSTANCES", "2"),
+    ("ONCEGATE_PLUGIN_LIMITS__COMPILE_TIME", "10m"),
+    ("ONCEGATE_PLUGIN_LIMITS__WALL_TIME", "10s"),
+    ("ONCEGATE_STORE__TIMEOUT", "10s"),
+];
+
+/// Prints a line for each kind of request: its name, and its instructions.
+pub(crate) fn print(scratch: &Path) -> Result<()> {
+    let upstream = nginx::upstream(scratch)?;
+    let redis = oncegate_test_redis::RedisServer::start();
+    let counts = scratch.join("counts").display().to_string();
+    let to_file = format!("--callgrind-out-file={counts}");
+    let setup = Setup {
+        name: "counted",
+        store: &redis.url(),
+        more: &(gateway::guarded("wait", "/slowest", "client-key")
+            + "upstream_timeout = \"10m\"\n"),
+        upstream_fields: "connect_timeout = \"30s\"\n",
+        environment: SETTINGS,
+        under: &["valgrind", "--tool=callgrind", "--instr-atstart=no", &to_file],
+        ..Setup::default()
+    };
+    let gateway = &gateway::start(&setup, upstream.address, scratch)?;
+    // For an operation of its own, the clock decides how often a gateway asks the store.
+    let other = Setup { name: "other", under: &[], ..setup };
+    let other = &gateway::start(&other, upstream.address, scratch)?;
+    begin_operation(other)?;
+    tell_valgrind(gateway, "instrumentation on")?;
+    let mut dumps = 0;
+    for (name, load, status) in KINDS {
+        let mut least = u64::MAX;
+        for _ in 0..TURNS {
+            dumps += 1;
+            let load = load.replace("TURN", &dumps.to_string());
+            let load = format!("{load} {ONE_BY_ONE} --requests {REQUESTS}");
+            Sending::start(gateway, &load)?.answered(status).context(name)?;
+            tell_valgrind(gateway, "dump")?;
+            least = least.min(total(&format!("{counts}.{dumps}"))?);
+        }
+        println!("request::{name} {}", least / REQUESTS);
+    }
+    Ok(())
+}
+
+/// Sends it twice: when one is told that it runs, the other has begun it. It goes on without its client.
+fn begin_operation(gateway: &Process) -> Result<()> {
+    let send = || Sending::start(gateway, &format!("{RUNNING} {ONE_BY_ONE} --requests 1"));
+    let (mut one, mut other) = (send()?, send()?);
+    while !one.has_ended()? {
+        (one, other) = (other, one);
+        sleep(LOOK_EVERY);
+    }
+    one.answered(409).map(drop)
+}
+
+fn tell_valgrind(gateway: &Process, command: &str) -> Result<()> {
+    let mut vgdb = Command::new("vgdb");
+    vgdb.arg(format!("--pid={}", gateway.pid())).args(command.split(' '));
+    let told = vgdb.output().context("vgdb cannot be started")?;
+    ensure!(told.status.success(), "vgdb: {}", String::from_utf8_lossy(&told.stderr));
+    Ok(())
+}
+
+/// Instructions since the dump before this one.
+fn total(dump: &str) -> Result<u64> {
+    let text = fs::read_to_string(dump).context("valgrind wrote no counts")?;
+    let total = text.lines().find_map(|line| line.strip_prefix("totals: "));
+    Ok(total.context("valgrind's counts have no total")?.trim().parse()?)
+}
