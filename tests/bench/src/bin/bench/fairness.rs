@@ -12,6 +12,18 @@ const SMALL: &str = "--keys fresh --rate 500";
 const SMALL_REQUESTS: f64 = 1_500.0;
 /// One after the other, so that one is compared at any time.
 const LARGE: &str = "--keys fresh --path /large --body-bytes 1000000 --many-values --connections 1";
+/// The policy for them, without the address of their upstream.
+const IMPORTS: &str = r#"
+[[route]]
+operation = "import"
+match = { methods = ["POST"], path = "/large" }
+upstream = "imports"
+key = ["client-key"]
+scope = "shared"
+fingerprint = { mode = "json" }
+
+[upstream.imports]
+"#;
 
 /// The 99th percentile of small requests while 1 MB of JSON is compared, to that without it.
 pub(crate) fn beside_large_json(trial: &Trial<'_>) -> Result<Vec<Finding>> {
@@ -44,11 +56,12 @@ fn percentiles(trial: &Trial<'_>, way: Way) -> Result<Vec<(f64, f64)>> {
     let upstream = nginx::upstream(trial.scratch)?;
     let redis =
         oncegate_test_redis::RedisServer::builder().config("appendfsync", "everysec").start();
-    let more = &(gateway::guarded("import", "/large", "client-key")
-        + "fingerprint = { mode = \"json\" }\n");
+    // An upstream has one thread. With one for both, small requests would wait there and not in the gateway.
+    let imports = nginx::upstream(&trial.scratch.join("imports"))?;
+    let more = &format!("{IMPORTS}endpoints = [\"http://{}\"]\n", imports.address);
     let setup = Setup { name: "fairness", store: &redis.url(), more, ..Setup::default() };
     let gateway = &gateway::start(&setup, upstream.address, trial.scratch)?;
-    let proxy = &yardstick::start("hproxy", &[], upstream.address, trial.scratch)?;
+    let proxy = &yardstick::start("hproxy", &[], imports.address, trial.scratch)?;
     let p99_us = |label: String| -> Result<f64> {
         let load =
             format!("{SMALL} --requests {:.0} --label {label}", SMALL_REQUESTS * trial.share);
@@ -62,8 +75,10 @@ fn percentiles(trial: &Trial<'_>, way: Way) -> Result<Vec<(f64, f64)>> {
                 .answered(200)?;
         let alone = p99_us(format!("alone-{round}"))?;
         let mut large = match way {
-            Way::Gateway => Sending::start(gateway, &format!("{LARGE} --label large-{round}"))?,
-            Way::Proxy => Sending::start(proxy, &format!("{LARGE} --rate {}", first.per_second))?,
+            Way::Gateway => Sending::prepared(gateway, &format!("{LARGE} --label large-{round}"))?,
+            Way::Proxy => {
+                Sending::prepared(proxy, &format!("{LARGE} --rate {}", first.per_second))?
+            }
         };
         let beside = p99_us(format!("beside-{round}"))?;
         ensure!(!large.has_ended()?, "the large requests ended before the small ones");

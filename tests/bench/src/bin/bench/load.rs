@@ -1,6 +1,6 @@
 //! Loads that a trial describes by the arguments of `volley`.
 
-use std::io::Read;
+use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
@@ -17,7 +17,16 @@ impl Sending {
     pub(crate) fn start(server: &Process, arguments: &str) -> Result<Self> {
         let mut volley = Command::new(beside_us("volley")?);
         volley.arg(server.address.to_string()).args(arguments.split(' '));
-        Ok(Self(volley.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?))
+        Ok(Self(volley.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?))
+    }
+
+    /// As [`Sending::start`], but returns when `volley` has made its requests and has connected.
+    pub(crate) fn prepared(server: &Process, arguments: &str) -> Result<Self> {
+        let mut sending = Self::start(server, &format!("{arguments} --on-command"))?;
+        let Child { stdin, stdout, .. } = &mut sending.0;
+        BufReader::new(stdout.as_mut().context("a pipe")?).read_line(&mut String::new())?;
+        stdin.as_mut().context("a pipe")?.write_all(b"go\n")?;
+        Ok(sending)
     }
 
     pub(crate) fn has_ended(&mut self) -> Result<bool> {
