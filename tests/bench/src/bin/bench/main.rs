@@ -102,7 +102,11 @@ fn main() -> Result<()> {
             series.push(one);
         }
     }
-    series.sort_by_key(|Series(contender, load)| (load.rate, load.keys, *contender));
+    // Those that are compared run soon after each other: a shared machine changes its speed within seconds.
+    series.sort_by_key(|Series(contender, load)| {
+        let is_tls = matches!(contender, Contender::GwfloorTls | Contender::GatewayTls);
+        (load.rate, load.keys, load.name, is_tls, *contender)
+    });
 
     let share = if arguments.quick { 0.25 } else { 1.0 };
     let mut rounds = Rounds::default();

@@ -63,7 +63,7 @@ pub(crate) const RATIOS: &[Ratio] = &[
     Ratio {
         target: "P11",
         says: "500/s, first execution: median latency, to nginx and two trips to Redis",
-        limit: Limit::AtMost(1.2),
+        limit: Limit::AtMost(1.0),
         needs: &[Series(Nginx, PASS_CALM), Series(Redis, PASS_CALM), Series(Gateway, FIRST_CALM)],
         of: |round| Some(p50(round, Gateway, &FIRST_CALM)? / nginx_and_trips(round, 2.0)?),
     },
@@ -145,6 +145,22 @@ pub(crate) const RATIOS: &[Ratio] = &[
             Series(GwfloorPerCore, FIRST_CALM),
         ],
         of: |round| Some(p50(round, GwfloorPerCore, &FIRST_CALM)? / nginx_and_trips(round, 2.0)?),
+    },
+    Ratio {
+        target: "F11",
+        says: "the same, plus the time that Redis needs more for the gateway's scripts",
+        limit: Limit::AtMost(1.0),
+        needs: &[
+            Series(Nginx, PASS_CALM),
+            Series(Redis, PASS_CALM),
+            Series(GwfloorPerCore, FIRST_CALM),
+            Series(Gateway, FIRST_CALM),
+        ],
+        of: |round| {
+            let floor = round.good(GwfloorPerCore, &FIRST_CALM)?;
+            let scripts_us = round.good(Gateway, &FIRST_CALM)?.redis_us - floor.redis_us;
+            Some((floor.p50_us + scripts_us) / nginx_and_trips(round, 2.0)?)
+        },
     },
 ];
 
