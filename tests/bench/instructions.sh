@@ -4,9 +4,9 @@
 # Fails when one takes over a tenth more than that. `instructions.sh keep` writes the numbers anew.
 #
 # For a part, two runs with different numbers of calls are subtracted, so that the start does not count.
-# Numbers vary by less than one in a hundred, and those of routes by three, since maps have other seeds
-# in every process. valgrind shows programs one and the same processor, so the machine hardly matters;
-# the compiler does, and rust-toolchain.toml pins it.
+# Parts vary by up to 3 %, since maps have other seeds in every process. Requests vary by up to 5 % on a
+# busy machine, because of timers. valgrind shows every program the same processor, so the model hardly
+# matters; the compiler does, and rust-toolchain.toml pins it.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 

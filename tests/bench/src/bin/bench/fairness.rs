@@ -61,7 +61,7 @@ fn percentiles(trial: &Trial<'_>, way: Way) -> Result<Vec<(f64, f64)>> {
     let more = &format!("{IMPORTS}endpoints = [\"http://{}\"]\n", imports.address);
     let setup = Setup { name: "fairness", store: &redis.url(), more, ..Setup::default() };
     let gateway = &gateway::start(&setup, upstream.address, trial.scratch)?;
-    let proxy = &yardstick::start("hproxy", &[], imports.address, trial.scratch)?;
+    let proxy = &yardstick::start("proxy", "hproxy", &[], imports.address, trial.scratch)?;
     let p99_us = |label: String| -> Result<f64> {
         let load =
             format!("{SMALL} --requests {:.0} --label {label}", SMALL_REQUESTS * trial.share);

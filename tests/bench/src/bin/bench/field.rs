@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -14,10 +13,10 @@ use oncegate_test_redis::RedisServer;
 use serde::Serialize;
 
 use crate::gateway::{self, Setup};
-use crate::nginx;
 use crate::others::{self, Filter};
-use crate::process::{Process, free_address};
+use crate::process::Process;
 use crate::series::{Series, THIRD_PARTY};
+use crate::{nginx, yardstick};
 
 const CERTIFICATE: &str = "certificate.pem";
 
@@ -196,11 +195,7 @@ impl Field {
     }
 
     fn yardstick(&self, who: Contender, program: &str, more: &[&str]) -> Result<Process> {
-        let address = free_address()?;
-        let mut command = Command::new(gateway::beside_us(program)?);
-        command.args(["--listen", &address.to_string()]);
-        command.args(["--upstream", &self.upstream.address.to_string()]).args(more);
-        Process::start(&who.name(), &command, address, &self.scratch)
+        yardstick::start(&who.name(), program, more, self.upstream.address, &self.scratch)
     }
 
     fn gateway(&self, who: Contender, store: &str, sections: &str) -> Result<Process> {

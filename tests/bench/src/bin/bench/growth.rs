@@ -132,7 +132,8 @@ fn under_way(size: u64, trial: &Trial<'_>, upstream: SocketAddr, redis: &str) ->
     // Each has an upstream of its own: one may not have descriptors for the connections of both.
     let scratch = trial.scratch.join("floor");
     let upstream = nginx::upstream(&scratch)?;
-    let floor = yardstick::start("gwfloor", &["--redis", redis], upstream.address, &scratch)?;
+    let floor =
+        yardstick::start("floor", "gwfloor", &["--redis", redis], upstream.address, &scratch)?;
     let pair = |number| -> Result<(f64, f64)> {
         Ok((UNDER_WAY.turn_us(size, &gateway, number)?, UNDER_WAY.turn_us(size, &floor, number)?))
     };

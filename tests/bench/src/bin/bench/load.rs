@@ -20,7 +20,7 @@ impl Sending {
         Ok(Self(volley.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?))
     }
 
-    /// As [`Sending::start`], but returns when `volley` has made its requests and has connected.
+    /// As [`Sending::start`], but returns when `volley` has connected and is about to send.
     pub(crate) fn prepared(server: &Process, arguments: &str) -> Result<Self> {
         let mut sending = Self::start(server, &format!("{arguments} --on-command"))?;
         let Child { stdin, stdout, .. } = &mut sending.0;

@@ -13,8 +13,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use oncegate_bench::cpu_of;
 
-/// Enough for a gateway under valgrind.
-const START_WITHIN: Duration = Duration::from_secs(600);
+const START_WITHIN: Duration = Duration::from_secs(30);
+const START_UNDER_VALGRIND_WITHIN: Duration = Duration::from_secs(600);
 const END_WITHIN: Duration = Duration::from_secs(3);
 pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(2);
 
@@ -42,7 +42,9 @@ impl Process {
             .spawn()
             .with_context(|| format!("{name}: cannot start {:?}", command.get_program()))?;
         let mut process = Self { child, address };
-        let deadline = Instant::now() + START_WITHIN;
+        let is_slow = command.get_program() == "valgrind";
+        let deadline =
+            Instant::now() + if is_slow { START_UNDER_VALGRIND_WITHIN } else { START_WITHIN };
         while !answers(address) {
             let ended = process.child.try_wait()?;
             if ended.is_some() || Instant::now() > deadline {

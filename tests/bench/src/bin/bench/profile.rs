@@ -39,7 +39,13 @@ pub(crate) fn print(scratch: &Path, rounds: usize) -> Result<()> {
     let redis = oncegate_test_redis::RedisServer::start();
     let setup = Setup { name: "profiled", store: &redis.url(), ..Setup::default() };
     let gateway = &gateway::start(&setup, upstream.address, scratch)?;
-    let floor = &yardstick::start("gwfloor", &["--redis", setup.store], upstream.address, scratch)?;
+    let floor = &yardstick::start(
+        "floor",
+        "gwfloor",
+        &["--redis", setup.store],
+        upstream.address,
+        scratch,
+    )?;
     for (name, load) in LOADS {
         let turn = |number: usize| load.replace("TURN", &number.to_string());
         let pair = |number| Ok((cost_us(floor, &turn(number))?, cost_us(gateway, &turn(number))?));

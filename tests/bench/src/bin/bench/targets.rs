@@ -148,7 +148,7 @@ pub(crate) const RATIOS: &[Ratio] = &[
     },
     Ratio {
         target: "F11",
-        says: "the same, plus the time that Redis needs more for the gateway's scripts",
+        says: "the same, plus the extra time that Redis needs for the gateway's scripts",
         limit: Limit::AtMost(1.0),
         needs: &[
             Series(Nginx, PASS_CALM),

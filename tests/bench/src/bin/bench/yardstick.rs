@@ -1,4 +1,4 @@
-//! Starts `hproxy` or `gwfloor` for a measurement outside the rounds.
+//! Starts `hproxy` or `gwfloor`.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -10,6 +10,7 @@ use crate::gateway::beside_us;
 use crate::process::{Process, free_address};
 
 pub(crate) fn start(
+    name: &str,
     program: &str,
     arguments: &[&str],
     upstream: SocketAddr,
@@ -18,5 +19,5 @@ pub(crate) fn start(
     let address = free_address()?;
     let mut command = Command::new(beside_us(program)?);
     command.args(["--listen", &address.to_string(), "--upstream", &upstream.to_string()]);
-    Process::start(program, command.args(arguments), address, scratch)
+    Process::start(name, command.args(arguments), address, scratch)
 }
