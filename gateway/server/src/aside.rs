@@ -15,6 +15,15 @@ use tokio::task::spawn_blocking;
 
 use crate::cores;
 
+/// A larger body is read on another thread: as JSON it may take milliseconds. For a smaller one the way
+/// there and back would take longer.
+const INLINE_BYTES_MAX: usize = 64 << 10;
+
+/// Whether this body is too large to be parsed on a thread that serves.
+pub(crate) fn is_large(body: &[u8]) -> bool {
+    body.len() > INLINE_BYTES_MAX
+}
+
 /// See the module.
 #[derive(Debug)]
 pub(crate) struct Aside(Arc<Semaphore>);
@@ -45,6 +54,12 @@ impl Aside {
             // The process is ending, and nobody waits any more.
             Err(Err(_)) => std::future::pending().await,
         }
+    }
+
+    /// No work starts until the result is dropped.
+    #[cfg(test)]
+    pub(crate) fn occupied(&self) -> impl Drop + '_ {
+        self.0.try_acquire_many(cores::count() as u32).expect("no work runs")
     }
 }
 

@@ -80,6 +80,8 @@ pub(crate) struct Gateway {
     pub(crate) overload: Overload,
     /// Where long computations run.
     pub(crate) aside: Aside,
+    /// Where large answers are read. An answer that is not stored yet must not wait behind new requests.
+    pub(crate) aside_for_answers: Aside,
     /// How long a guarded request's body may take to arrive.
     pub(crate) pace: Pace,
     /// Whose word about the way of a request counts.
@@ -137,6 +139,7 @@ impl Gateway {
             namespace: settings.store.namespace.clone(),
             overload: Overload::new(&settings.overload),
             aside: Aside::default(),
+            aside_for_answers: Aside::default(),
             pace: Pace {
                 timeout: settings.listener.body_timeout,
                 min_rate: settings.listener.min_body_rate,

@@ -63,7 +63,8 @@ impl Waiting {
 pub(crate) struct Seen {
     generation: Arc<Generation>,
     route: Arc<Route>,
-    request: Arc<Request>,
+    /// A copy, so that it does not keep the parsed body of the original in memory.
+    request: Request,
     key: OnceLock<Key>,
     answer: OnceLock<Answer>,
     probe: OnceLock<Answer>,
@@ -155,7 +156,7 @@ impl Recordings {
         &self,
         generation: &Arc<Generation>,
         route: &Arc<Route>,
-        request: &Arc<Request>,
+        request: &Request,
     ) -> Option<Box<Draft>> {
         let current = self.current.load();
         let recorder = current.as_ref()?;
@@ -166,7 +167,7 @@ impl Recordings {
         let seen = Seen {
             generation: Arc::clone(generation),
             route: Arc::clone(route),
-            request: Arc::clone(request),
+            request: request.with_route(&request.route),
             key: OnceLock::new(),
             answer: OnceLock::new(),
             probe: OnceLock::new(),

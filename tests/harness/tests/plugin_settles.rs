@@ -98,12 +98,16 @@ case!(on both,
 case!(on both,
     /// The plugin names the question, the gateway asks it, the plugin reads the answer.
     async fn a_plugin_asks_about_a_lost_answer(store) {
-        for (says, status, outcome, runs) in
-            [("[]", 201, "fresh", 2), ("[{\"state\":\"booked\"}]", 200, "replayed", 1)]
-        {
+        const BOOKED: &str = "[{\"state\":\"booked\"}]";
+        for (json, status, outcome, runs) in [
+            ("[]".to_owned(), 201, "fresh", 2),
+            (BOOKED.to_owned(), 200, "replayed", 1),
+            (large(BOOKED), 200, "replayed", 1),
+        ] {
+            let says = format!("{} in {} bytes", json.trim(), json.len());
             let (upstream, store) = (Upstream::start().await, Store::start(store));
             upstream.always(move |execution| match execution.method.as_str() {
-                "GET" => Reply::status(200).json(says),
+                "GET" => Reply::status(200).json(&json),
                 _ => Reply::counted(execution.run),
             });
             let plugin = Plugin::payment_state(
@@ -123,6 +127,24 @@ case!(on both,
         }
     }
 );
+
+/// The same JSON, so large that the gateway reads it on another thread.
+fn large(json: &str) -> String {
+    json.to_owned() + &" ".repeat(100_000)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_plugin_says_what_a_large_answer_means() {
+    let (upstream, store) = (Upstream::start().await, Store::start(StoreKind::Embedded));
+    let plugin = Plugin::payment_state("{ plugin = \"besides\" }");
+    let (gateway, _directory) = gateway(&store, &upstream, "settle", plugin).await;
+    upstream.next(Reply::status(500).json(&large("{\"state\":\"busy\"}")));
+    assert_eq!(gateway.send(payment(KEY)).await.outcome(), Some("released"));
+    upstream.next(Reply::status(500).json(&large("{\"state\":\"booked\"}")));
+    let booked = gateway.send(payment(KEY)).await;
+    gateway.send(payment(KEY)).await.is_replay_of(booked.is_fresh(500));
+    assert_eq!(upstream.runs(), 2);
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_route_that_asks_a_plugin_for_more_than_it_can_answer_is_refused() {

@@ -25,11 +25,8 @@ use super::earlier;
 use super::filed::Filed;
 use super::overlap;
 use super::stage::{Buffered, Context, Exit, Filing, Keyed};
+use crate::aside::is_large;
 use crate::metrics::KeyMisuse;
-
-/// A larger body is read and compared on another thread: as JSON it may take milliseconds. For a
-/// smaller one the way there and back would take longer.
-const INLINE_BYTES_MAX: usize = 64 << 10;
 
 /// Asks the route's plugins in order; the first that yields a key wins. While a key overlap
 /// lasts, what the route said before is asked as well.
@@ -75,7 +72,7 @@ pub(super) async fn filed(mut buffered: Buffered) -> (Buffered, Result<Filed, No
 /// Of a compressed body nobody knows how much is in it.
 fn takes_long(buffered: &Buffered) -> bool {
     let Buffered { view, .. } = buffered;
-    view.body.len() > INLINE_BYTES_MAX || view.headers.contains_key(CONTENT_ENCODING)
+    is_large(&view.body) || view.headers.contains_key(CONTENT_ENCODING)
 }
 
 /// A client that makes a key for every attempt has no protection, and nothing else tells.

@@ -74,7 +74,7 @@ pub(crate) async fn record(called: Called) -> Recorded {
     recorded
 }
 
-/// What the answer means for the key, which stays reserved while a plugin thinks about that.
+/// What the answer means for the key, which stays reserved until that is decided.
 async fn settle(
     permit: &Dispatched,
     request: &Buffered,
@@ -82,9 +82,9 @@ async fn settle(
     body: Option<&Bytes>,
 ) -> Settled {
     let settling = pin!(settle::settle(request, head, body));
-    match request.context.guard().settle.plugin {
-        Some(_) => permit.renewing(settling).await,
-        None => settling.await,
+    match settle::may_wait(request, body) {
+        true => permit.renewing(settling).await,
+        false => settling.await,
     }
 }
 

@@ -520,4 +520,4 @@ fn owner_token() -> OwnerToken {
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

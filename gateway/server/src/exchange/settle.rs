@@ -18,7 +18,8 @@ use oncegate_policy::{Delivery, Guard, Meaning};
 
 use super::derive::retention_of;
 use super::persisted;
-use super::stage::Buffered;
+use super::stage::{Buffered, Context};
+use crate::aside::is_large;
 use crate::headers;
 use crate::outcome::Outcome;
 
@@ -37,7 +38,40 @@ pub(crate) async fn settle(request: &Buffered, head: &Parts, body: Option<&Bytes
     if let Some(draft) = &request.draft {
         draft.answered(head, body);
     }
-    let guard = request.context.guard();
+    let Buffered { context, view, .. } = request;
+    if !takes_long(request, body) {
+        return decide(context, view, head, body).await;
+    }
+    // A view of its own, so that the other thread also frees what it parses.
+    let view = Arc::new(view.with_route(&view.route));
+    let (own, head, body) = (context.clone(), head.clone(), body.cloned());
+    let deciding = Box::pin(async move { decide(&own, &view, &head, body.as_ref()).await });
+    Box::pin(context.gateway.aside_for_answers.run(deciding)).await
+}
+
+/// Whether [`settle`] may wait, for a plugin or for another thread.
+pub(super) fn may_wait(request: &Buffered, body: Option<&Bytes>) -> bool {
+    request.context.guard().settle.plugin.is_some() || takes_long(request, body)
+}
+
+/// Whether a large body may be parsed: that of the answer, or that of the request.
+fn takes_long(request: &Buffered, body: Option<&Bytes>) -> bool {
+    let context = &request.context;
+    let is_large_answer = body.is_some_and(|body| is_large(body));
+    let name = context.guard().settle.plugin.as_ref();
+    match name.and_then(|name| context.generation.plugin(name)) {
+        Some(plugin) => is_large_answer || plugin.manifest().needs.body && is_large(request.body()),
+        None => is_large_answer && persisted::of(context).is_some(),
+    }
+}
+
+async fn decide(
+    context: &Context,
+    view: &Arc<plugin_host::Request>,
+    head: &Parts,
+    body: Option<&Bytes>,
+) -> Settled {
+    let guard = context.guard();
     let status = head.status.as_u16();
     let keep = guard.settle.keep && !asks_not_to_keep(&head.headers);
     let by = |meaning| Settled { meaning, keep, retention: None };
@@ -46,12 +80,12 @@ pub(crate) async fn settle(request: &Buffered, head: &Parts, body: Option<&Bytes
     }
     let by_proxy = proxies::delivery(status, &head.headers, body.map(Bytes::as_ref));
     let delivery = by_proxy.map(|(proxy, delivery)| {
-        let operation = request.context.operation();
+        let operation = context.operation();
         tracing::warn!(%operation, proxy, status, ?delivery, "a proxy answered for the upstream");
         delivery
     });
     let said = by_status(guard, status, delivery);
-    let by_table = by(match persisted::of(&request.context) {
+    let by_table = by(match persisted::of(context) {
         None => said,
         Some(persisted) => persisted::meaning(persisted, status, body, said),
     });
@@ -62,7 +96,7 @@ pub(crate) async fn settle(request: &Buffered, head: &Parts, body: Option<&Bytes
         body: body.cloned(),
         ..Default::default()
     };
-    match Box::pin(ask_plugin(request, name, answer)).await {
+    match Box::pin(ask_plugin(context, view, name, answer)).await {
         Some(Some(said)) => Settled {
             meaning: match (said.meaning, delivery) {
                 (Meaning::Release, Some(Delivery::MayHaveRun)) => Meaning::Unknown,
@@ -94,14 +128,14 @@ fn by_status(guard: &Guard, status: u16, delivery: Option<Delivery>) -> Meaning 
 
 /// What the plugin says, if anything; `None` when it failed.
 async fn ask_plugin(
-    request: &Buffered,
+    context: &Context,
+    view: &Arc<plugin_host::Request>,
     name: &str,
     answer: plugin_host::Answer,
 ) -> Option<Option<plugin_host::Settlement>> {
-    let context = &request.context;
     let plugin = context.generation.plugin(name)?;
     let answer = Arc::new(answer);
-    match context.plugin_timed(name, pin!(plugin.settle(&request.view, &answer))).await {
+    match context.plugin_timed(name, pin!(plugin.settle(view, &answer))).await {
         Ok(said) => {
             let attributes = said.as_ref().map_or(&[][..], |said| &said.attributes);
             context.plugin_notes(name, attributes);
@@ -159,7 +193,35 @@ fn asks_not_to_keep(headers: &HeaderMap) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt;
+    use oncegate_store::Plan;
+
+    use super::super::permit::tests::gateway;
+    use super::super::reserve::tests::buffered;
     use super::*;
+
+    #[tokio::test]
+    async fn a_large_answer_is_read_on_another_thread_and_not_behind_new_requests() {
+        const SMALL: &str = r#"{"errors":[{"message":"PersistedQueryNotFound"}]}"#;
+        let large = Bytes::from(SMALL.to_owned() + &" ".repeat(64 << 10));
+        let (head, ()) = http::Response::new(()).into_parts();
+        let gateway = gateway(&Plan::default()).await;
+        let request = buffered(&gateway);
+        let _new_requests = gateway.aside.occupied();
+        let other_answers = gateway.aside_for_answers.occupied();
+        let at_once = |body: &Bytes| {
+            let settled = settle(&request, &head, Some(body)).now_or_never();
+            assert_eq!(may_wait(&request, Some(body)), settled.is_none());
+            settled.map(|settled| settled.meaning)
+        };
+        assert_eq!(at_once(&large), Some(Meaning::Store), "nobody reads it");
+
+        request.context.trail.described(&[("persisted".into(), "mutation".into())]);
+        assert_eq!(at_once(&SMALL.into()), Some(Meaning::Release));
+        assert_eq!(at_once(&large), None);
+        drop(other_answers);
+        assert_eq!(settle(&request, &head, Some(&large)).await.meaning, Meaning::Release);
+    }
 
     #[test]
     fn an_inner_gateway_is_believed_where_it_says_how_it_ended() {

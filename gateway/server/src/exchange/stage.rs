@@ -101,7 +101,7 @@ impl Context {
     }
 
     /// Writes the request down, if somebody wants that.
-    pub(crate) fn follow(&self, view: &Arc<plugin_host::Request>) -> Option<Box<Draft>> {
+    pub(crate) fn follow(&self, view: &plugin_host::Request) -> Option<Box<Draft>> {
         self.gateway.recordings.follow(&self.generation, &self.route, view)
     }
 
@@ -221,9 +221,7 @@ impl Buffered {
     /// Frees what was made of the body to compare it. Parsed JSON takes several times the memory of its
     /// text, and to free a megabyte of it takes milliseconds.
     pub(crate) fn forget_parsed(&mut self) {
-        if !self.is_seen_again()
-            && let Some(view) = Arc::get_mut(&mut self.view)
-        {
+        if let Some(view) = Arc::get_mut(&mut self.view) {
             view.cache = Default::default();
         }
     }

@@ -19,6 +19,7 @@ use tokio::time::Instant;
 use super::super::forward::{self, quoted};
 use super::super::kept::answer_of;
 use super::super::stage::{CallOutcome, Context};
+use crate::aside::is_large;
 use crate::recording::Probed;
 
 /// What is asked: about which key, of whose. It stays in memory and goes nowhere but upstream.
@@ -203,7 +204,15 @@ async fn try_ask(probe: &Probe, question: &Question, within: Duration) -> Result
     match read.await {
         Ok(CallOutcome::Whole { head, body }) => {
             question.probed.answered(&head, Some(&body));
-            let found = prober.judge(question, &head, Some(&body)).await;
+            let found = match is_large(&body) {
+                true => {
+                    let judging = Box::pin(judge_aside(probe, question, &head, &body));
+                    tokio::time::timeout_at(deadline, judging)
+                        .await
+                        .map_err(|_| Why::NoAnswer)??
+                }
+                false => prober.judge(question, &head, Some(&body)).await,
+            };
             let answer = || Resolution::Done(answer_of(context.guard(), &head, &body));
             Ok(keep_answer(probe, found, answer))
         }
@@ -212,6 +221,22 @@ async fn try_ask(probe: &Probe, question: &Question, within: Duration) -> Result
         Ok(CallOutcome::Ambiguous(_) | CallOutcome::NeverSent(_) | CallOutcome::LeaseRanOut)
         | Err(_) => Err(Why::NoAnswer),
     }
+}
+
+/// As [`Prober::judge`], away from the threads that serve.
+async fn judge_aside(
+    probe: &Probe,
+    question: &Question,
+    head: &http::response::Parts,
+    body: &Bytes,
+) -> Result<Finding, Why> {
+    let aside = &question.context.gateway.aside_for_answers;
+    let (probe, question, head, body) =
+        (probe.clone(), question.clone(), head.clone(), body.clone());
+    let judging = async move {
+        Ok(Prober::of(&probe, &question)?.judge(&question, &head, Some(&body)).await)
+    };
+    aside.run(judging).await
 }
 
 fn keep_answer(probe: &Probe, finding: Finding, answer: impl FnOnce() -> Resolution) -> Finding {

@@ -40,16 +40,20 @@ fn both() -> Filings {
     Filings { old: Some(Box::new(filing(OLD))), current: filing(NEW) }
 }
 
-fn keyed(gateway: &Arc<Gateway>, filings: Filings) -> Box<Keyed> {
+/// An empty request on the first route.
+pub(in crate::exchange) fn buffered(gateway: &Arc<Gateway>) -> Buffered {
     let generation = gateway.generation.load_full();
     let route = Arc::clone(&generation.policy.routes[0]);
     let (parts, ()) = Request::post("/pay").body(()).expect("a request").into_parts();
     let trail = Arc::new(Trail::new(None));
     let context = Context::new(Arc::clone(gateway), generation, route, trail);
     let view = Arc::new(plugin_host::Request::default());
+    Buffered { context, parts: Box::new(parts), view, former: None, draft: None }
+}
+
+fn keyed(gateway: &Arc<Gateway>, filings: Filings) -> Box<Keyed> {
     let key = Key::parse("key").expect("a key");
-    let buffered = Buffered { context, parts: Box::new(parts), view, former: None, draft: None };
-    Box::new(Keyed { buffered, key, is_derived: false, filings })
+    Box::new(Keyed { buffered: buffered(gateway), key, is_derived: false, filings })
 }
 
 /// How a reservation that is not granted is answered.
@@ -358,7 +362,7 @@ async fn what_was_made_of_a_body_is_freed_before_the_request_goes_on() {
     const BODY: &[u8] =
         b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x02\x03\xab\xae\x05\x00\x43\xbf\xa6\xa3\x02\x00\x00\x00";
     let gateway = gateway(&Plan::default()).await;
-    let Keyed { buffered, .. } = *keyed(&gateway, both());
+    let buffered = buffered(&gateway);
     let mut view = plugin_host::Request { body: BODY.into(), ..plugin_host::Request::default() };
     for (name, value) in
         [("idempotency-key", "k"), ("authorization", "a"), ("content-encoding", "gzip")]
@@ -366,7 +370,9 @@ async fn what_was_made_of_a_body_is_freed_before_the_request_goes_on() {
         view.headers.insert(name, HeaderValue::from_static(value));
     }
     let unpacked = Arc::downgrade(view.unpacked(1024).expect("gzip"));
-    let keyed = derive::derive(Buffered { view: Arc::new(view), ..buffered }).await;
+    let (view, _recording) = (Arc::new(view), gateway.recordings.begin(None));
+    let draft = Some(buffered.context.follow(&view).expect("it is recorded"));
+    let keyed = derive::derive(Buffered { view, draft, ..buffered }).await;
     let Ok(keyed) = keyed else { panic!("no key") };
     assert_eq!(unpacked.strong_count(), 0);
     assert_eq!(keyed.buffered.body(), BODY);
