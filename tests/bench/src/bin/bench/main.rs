@@ -4,7 +4,7 @@
 //! by round, and ratios are taken within a round. So a disturbance meets all alike, and a figure holds
 //! on a machine that has other work. Absolute numbers do not: compare runs by their ratios.
 //!
-//! `bench --only P2` measures one target in well under a minute.
+//! `bench --only P2` measures one target in about a minute.
 
 mod capacity;
 mod fairness;
@@ -50,7 +50,7 @@ struct Arguments {
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// How often each has its turn; figures are medians over them.
-    #[arg(long, default_value_t = 7)]
+    #[arg(long, default_value_t = 15)]
     rounds: usize,
     /// Whom to measure for the table, under all loads they know.
     #[arg(long, value_enum, value_delimiter = ',')]
