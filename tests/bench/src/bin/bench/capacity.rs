@@ -12,9 +12,9 @@ use oncegate_test_redis::RedisServer;
 
 use crate::field::pid_of;
 use crate::gateway::{self, Setup, beside_us};
+use crate::load::Report;
 use crate::nginx;
 use crate::process::{Process, free_address};
-use crate::series::Report;
 use crate::trials::Trial;
 
 const SLOTS: usize = 16_384;

@@ -11,8 +11,8 @@ use anyhow::{Context, Result, ensure};
 use oncegate_bench::{Finding, Limit, Spread};
 
 use crate::gateway::{self, Setup, beside_us};
+use crate::load::Report;
 use crate::process::Process;
-use crate::series::Report;
 use crate::trials::Trial;
 use crate::{nginx, yardstick};
 

@@ -1,13 +1,35 @@
-//! Loads that a trial describes by the arguments of `volley`.
+//! Runs `volley`, and reads its report.
 
+use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
+use serde::Deserialize;
 
 use crate::gateway::beside_us;
 use crate::process::Process;
-use crate::series::Report;
+
+/// What `volley` says.
+#[derive(Deserialize)]
+pub(crate) struct Report {
+    pub(crate) done: u64,
+    pub(crate) errors: u64,
+    pub(crate) statuses: BTreeMap<u16, u64>,
+    pub(crate) per_second: f64,
+    pub(crate) p50_us: f64,
+    pub(crate) p99_us: f64,
+    pub(crate) p999_us: f64,
+    /// Of `volley` itself, for one request.
+    pub(crate) cpu_us: f64,
+}
+
+impl Report {
+    pub(crate) fn bad(&self, expected: [u16; 2]) -> u64 {
+        let strange = self.statuses.iter().filter(|(status, _)| !expected.contains(status));
+        self.errors + strange.map(|(_, count)| count).sum::<u64>()
+    }
+}
 
 /// A load under way. Ended when dropped.
 pub(crate) struct Sending(Child);
@@ -15,29 +37,46 @@ pub(crate) struct Sending(Child);
 impl Sending {
     /// `arguments` are separated by spaces.
     pub(crate) fn start(server: &Process, arguments: &str) -> Result<Self> {
-        let mut volley = Command::new(beside_us("volley")?);
-        volley.arg(server.address.to_string()).args(arguments.split(' '));
-        Ok(Self(volley.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?))
+        Self::spawn(command(server, arguments)?)
     }
 
     /// As [`Sending::start`], but returns when `volley` has connected and is about to send.
     pub(crate) fn prepared(server: &Process, arguments: &str) -> Result<Self> {
-        let mut sending = Self::start(server, &format!("{arguments} --on-command"))?;
-        let Child { stdin, stdout, .. } = &mut sending.0;
-        BufReader::new(stdout.as_mut().context("a pipe")?).read_line(&mut String::new())?;
-        stdin.as_mut().context("a pipe")?.write_all(b"go\n")?;
+        Self::ready(command(server, arguments)?)?.go()
+    }
+
+    pub(crate) fn spawn(mut volley: Command) -> Result<Self> {
+        Ok(Self(volley.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?))
+    }
+
+    /// Returns when `volley` has connected and warmed up. It then waits for [`Sending::go`].
+    pub(crate) fn ready(mut volley: Command) -> Result<Self> {
+        volley.arg("--on-command");
+        let mut sending = Self::spawn(volley)?;
+        let stdout = sending.0.stdout.as_mut().context("a pipe")?;
+        ensure!(BufReader::new(stdout).read_line(&mut String::new())? > 0, "volley failed");
         Ok(sending)
+    }
+
+    pub(crate) fn go(mut self) -> Result<Self> {
+        self.0.stdin.as_mut().context("a pipe")?.write_all(b"go\n")?;
+        Ok(self)
     }
 
     pub(crate) fn has_ended(&mut self) -> Result<bool> {
         Ok(self.0.try_wait()?.is_some())
     }
 
-    /// Waits for its end. Every answer must have this status.
-    pub(crate) fn answered(mut self, status: u16) -> Result<Report> {
+    /// Waits for its end.
+    pub(crate) fn report(mut self) -> Result<Report> {
         let mut said = String::new();
         self.0.stdout.take().context("a pipe")?.read_to_string(&mut said)?;
-        let report: Report = serde_json::from_str(&said).context("volley failed")?;
+        serde_json::from_str(&said).context("volley failed")
+    }
+
+    /// As [`Sending::report`]. Every answer must have this status.
+    pub(crate) fn answered(self, status: u16) -> Result<Report> {
+        let report = self.report()?;
         let Report { done, errors, statuses, .. } = &report;
         ensure!(
             *done > 0 && report.bad([status; 2]) == 0,
@@ -45,6 +84,12 @@ impl Sending {
         );
         Ok(report)
     }
+}
+
+fn command(server: &Process, arguments: &str) -> Result<Command> {
+    let mut volley = Command::new(beside_us("volley")?);
+    volley.arg(server.address.to_string()).args(arguments.split(' '));
+    Ok(volley)
 }
 
 impl Drop for Sending {

@@ -9,9 +9,9 @@ use anyhow::{Context, Result, ensure};
 use oncegate_bench::{Finding, Limit, Spread};
 
 use crate::gateway::{self, Setup, beside_us};
+use crate::load::Report;
 use crate::nginx;
 use crate::process::Process;
-use crate::series::Report;
 use crate::trials::Trial;
 
 const IDLE_CONNECTIONS: u32 = 10_000;

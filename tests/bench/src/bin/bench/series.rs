@@ -1,15 +1,19 @@
 //! What is measured again in every round: one contender under one load.
 
-use std::collections::BTreeMap;
 use std::fs;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::field::{Contender, Field};
 use crate::gateway::beside_us;
+use crate::load::{Report, Sending};
+
+/// Requests for each connection before a turn is measured. Between its turns, a program may close idle
+/// upstream connections and free buffers. In a turn of one second, it would pay too much for that.
+const WARM_UP: usize = 4;
 
 /// What is sent, and how.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -101,34 +105,16 @@ pub(crate) struct Sample {
     pub(crate) load_average: f64,
 }
 
-/// What `volley` says.
-#[derive(Deserialize)]
-pub(crate) struct Report {
-    pub(crate) done: u64,
-    pub(crate) errors: u64,
-    pub(crate) statuses: BTreeMap<u16, u64>,
-    pub(crate) per_second: f64,
-    pub(crate) p50_us: f64,
-    pub(crate) p99_us: f64,
-    pub(crate) p999_us: f64,
-    /// Of `volley` itself, for one request.
-    pub(crate) cpu_us: f64,
-}
-
-impl Report {
-    pub(crate) fn bad(&self, expected: [u16; 2]) -> u64 {
-        let strange = self.statuses.iter().filter(|(status, _)| !expected.contains(status));
-        self.errors + strange.map(|(_, count)| count).sum::<u64>()
-    }
-}
-
 impl Series {
-    /// One turn. `round` 0 warms up: connections, scripts and the keys that are known later.
+    /// One turn. `round` 0 loads the scripts and makes the keys that are known later.
     pub(crate) fn turn(&self, field: &Field, round: usize, share: f64) -> Result<Sample> {
         let Self(contender, load) = *self;
         let requests = ((load.requests as f64 * share * pace(contender)) as u64).max(500);
+        let mut volley = command(field, contender, &load, requests, round)?;
+        volley.args(["--warm-up", &(WARM_UP * load.connections).to_string()]);
+        let sending = Sending::ready(volley)?;
         let before = field.clocks(contender)?;
-        let report = volley(field, contender, &load, requests, round)?;
+        let report = sending.go()?.report().with_context(|| contender.name())?;
         let after = field.clocks(contender)?;
         ensure!(report.done > 0, "{} answered nothing", contender.name());
         let each = |time: Duration| time.as_secs_f64() * 1e6 / report.done as f64;
@@ -160,9 +146,19 @@ pub(crate) fn volley(
     requests: u64,
     round: usize,
 ) -> Result<Report> {
+    Sending::spawn(command(field, contender, load, requests, round)?)?.report()
+}
+
+fn command(
+    field: &Field,
+    contender: Contender,
+    load: &Load,
+    requests: u64,
+    round: usize,
+) -> Result<Command> {
     let (address, authority) = field.place(contender)?;
     let mut command = Command::new(beside_us("volley")?);
-    command.arg(address.to_string()).stdin(Stdio::null()).stderr(Stdio::inherit());
+    command.arg(address.to_string());
     let path = if contender == Contender::IdempotentProxy { "/URL_SERVICE" } else { load.path };
     let numbers = [
         ("--requests", requests.to_string()),
@@ -184,9 +180,7 @@ pub(crate) fn volley(
     if let Some(authority) = authority {
         command.arg("--authority").arg(authority);
     }
-    let output = command.output()?;
-    ensure!(output.status.success(), "volley failed against {}", contender.name());
-    serde_json::from_slice(&output.stdout).context("volley's answer")
+    Ok(command)
 }
 
 /// Begins the keys of a turn. Known ones are the same in every round; others must be new, also to

@@ -77,7 +77,10 @@ struct Arguments {
     /// Connect by TLS and trust this authority.
     #[arg(long)]
     authority: Option<PathBuf>,
-    /// Connect, say so on a line, and send nothing before a line is read.
+    /// Requests that are sent first, on the same connections, and are not counted.
+    #[arg(long, default_value_t = 0)]
+    warm_up: u64,
+    /// Connect and warm up, say so on a line, and send nothing before a line is read.
     #[arg(long)]
     on_command: bool,
     /// Afterwards keep the connections until standard input ends.
@@ -94,11 +97,13 @@ fn main() -> Result<()> {
     let _ = fs::write("/proc/self/timerslack_ns", "1");
 
     let mut volley = Volley::new(&arguments)?;
+    let warm = volley.run(&arguments, 0, arguments.warm_up)?;
+    ensure!(volley.idle.len() == arguments.connections, "the warm-up did not end in time");
     if arguments.on_command {
         println!("connected");
         stdin().read_line(&mut String::new())?;
     }
-    let tally = volley.run(&arguments)?;
+    let tally = volley.run(&arguments, warm.ended(), arguments.requests)?;
     println!("{}", serde_json::to_string(&tally.report())?);
     if arguments.hold {
         stdin().read_to_end(&mut Vec::new())?;
@@ -128,29 +133,30 @@ impl Volley {
         Ok(Self { epoll, dial, connections, idle, requests })
     }
 
-    fn run(&mut self, arguments: &Arguments) -> Result<Tally> {
+    /// Sends so many requests, with numbers from `first` on.
+    fn run(&mut self, arguments: &Arguments, first: u64, requests: u64) -> Result<Tally> {
         let start = Instant::now();
         let end = start + Duration::from_secs_f64(arguments.seconds);
         let due = |number: u64| {
             arguments.rate.map(|rate| start + Duration::from_secs_f64(number as f64 / rate))
         };
-        let mut tally = Tally::begin(start, arguments.requests);
+        let mut tally = Tally::begin(start, requests);
         let mut events = [EpollEvent::empty(); EVENTS_AT_ONCE];
         let mut sent = 0;
-        while tally.ended() < arguments.requests {
+        while tally.ended() < requests {
             let mut now = Instant::now();
             if now >= end {
                 break;
             }
-            while sent < arguments.requests
+            while sent < requests
                 && due(sent).is_none_or(|due| due <= now)
                 && let Some(index) = self.idle.pop_front()
             {
-                self.send(index, sent, due(sent).unwrap_or(now), &mut tally)?;
+                self.send(index, first + sent, due(sent).unwrap_or(now), &mut tally)?;
                 sent += 1;
                 now = Instant::now();
             }
-            let next = due(sent).filter(|_| sent < arguments.requests && !self.idle.is_empty());
+            let next = due(sent).filter(|_| sent < requests && !self.idle.is_empty());
             let count = self.wait(&mut events, next, end)?;
             for event in &events[..count] {
                 let index = event.data() as usize;

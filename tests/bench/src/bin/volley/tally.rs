@@ -14,6 +14,7 @@ pub(crate) struct Tally {
     statuses: BTreeMap<u16, u64>,
     broken: u64,
     unanswered: u64,
+    cpu_at_start: Duration,
     cpu: Duration,
 }
 
@@ -44,6 +45,7 @@ impl Tally {
             statuses,
             broken: 0,
             unanswered: 0,
+            cpu_at_start: own_cpu(),
             cpu: Duration::ZERO,
         }
     }
@@ -65,8 +67,7 @@ impl Tally {
     }
 
     pub(crate) fn finish(&mut self, sent: u64) {
-        let clock = ClockId::CLOCK_PROCESS_CPUTIME_ID.now();
-        self.cpu = clock.map_or(Duration::ZERO, Duration::from);
+        self.cpu = own_cpu().saturating_sub(self.cpu_at_start);
         self.unanswered = sent - self.ended();
         self.latencies_ns.sort_unstable();
     }
@@ -90,4 +91,8 @@ impl Tally {
         let place = (self.latencies_ns.len() as f64 * part) as usize;
         self.latencies_ns.get(place).map_or(0.0, |latency| *latency as f64 / 1000.0)
     }
+}
+
+fn own_cpu() -> Duration {
+    ClockId::CLOCK_PROCESS_CPUTIME_ID.now().map_or(Duration::ZERO, Duration::from)
 }
