@@ -50,6 +50,7 @@ impl Scripts {
             let body = parts.join("\n");
             // Every answer says which call it is for, and comes in one piece, or in two where the
             // second is a record: each piece costs the reader about as much as all of its bytes.
+            // Scripts return their codes as text, because Lua formats a number slowly.
             Script::new(&format!(
                 "#!lua{flags}\nlocal function answer()\n{clock}\n{record}\n{body}\nend\n\
                  local said, stored = answer()\n\

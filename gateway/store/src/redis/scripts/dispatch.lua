@@ -2,16 +2,16 @@
 local my_owner, my_fence, lease, retention = struct.unpack('>c16I8I8I8', ARGV[1])
 
 if unreadable or not live or owner ~= my_owner or fence ~= my_fence then
-  return 0
+  return '0'
 end
 if state == CLAIMED then
   extend(lease, retention)
-  return 1
+  return '1'
 end
 -- Its first answer was lost; the record already says what it should. It is written again for
 -- `WAIT`, see reserve.lua.
 if state == DISPATCHED then
   redis.call('SET', KEYS[1], raw, 'PXAT', forget_at(expires))
-  return 1
+  return '1'
 end
-return 0
+return '0'

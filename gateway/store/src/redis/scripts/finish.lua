@@ -4,21 +4,21 @@ local my_print, my_owner, my_fence, ending, ending_status, ending_reason, retent
   struct.unpack('>c33c16I8BHBI8I8', ARGV[1])
 
 if unreadable then
-  return 0
+  return '0'
 end
 if live then
   if owner ~= my_owner or fence ~= my_fence then
-    return 0
+    return '0'
   end
   -- Finished by this owner already: its first answer was lost. What is there, the record or its
   -- marker, is written again for `WAIT`, see reserve.lua.
   if state == COMPLETED or state == TOMBSTONE or state == EXPIRED then
     redis.call('SET', KEYS[state == EXPIRED and 2 or 1], raw, 'PXAT', forget_at(expires))
-    return 1
+    return '1'
   end
 end
 -- A late answer still counts: it settles an unknown record of the same owner.
 write(ending, my_print, my_owner, my_fence, live and reserved or now, now + retention, now,
   ending_status, ending_reason, ARGV[2], refuse)
 announce()
-return live and 1 or 2
+return live and '1' or '2'

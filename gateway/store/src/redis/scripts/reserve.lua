@@ -11,7 +11,7 @@ local my_print, my_owner, phase, hold, lease, retention, refuse =
   struct.unpack('>c33c16BBI8I8I8', ARGV[1])
 
 if unreadable then
-  return 6
+  return '6'
 end
 if live then
   -- Of an expired key it is not asked for what it was used: it takes a new one either way.
@@ -20,7 +20,7 @@ if live then
   end
   -- Before everything else, so that a reused key is never told "busy".
   if print ~= my_print then
-    return 2
+    return '2'
   end
   if state == CLAIMED or state == DISPATCHED then
     if owner == my_owner then
@@ -35,7 +35,7 @@ if live then
     if state == DISPATCHED and hold == 1 then
       write(UNKNOWN, print, owner, fence, reserved, now + retention, now, 0, LEASE_OVER, '',
         refuse_for)
-      return 5
+      return '5'
     end
   elseif state ~= UNKNOWN or hold == 1 then
     return struct.pack('>c1I8', '4', now), raw

@@ -10,12 +10,12 @@ if unreadable then
   -- The operator's way out of bytes that nobody can read.
   if has_fence == 0 and frees then
     redis.call('DEL', KEYS[1], KEYS[2])
-    return 1
+    return '1'
   end
   return '3' .. string.char(UNKNOWN)
 end
 if not live then
-  return 2
+  return '2'
 end
 local may_be = state == UNKNOWN or (state == DISPATCHED and now >= moment)
   or (outcome == FORGOTTEN and state ~= CLAIMED and state ~= DISPATCHED)
@@ -31,4 +31,4 @@ else
     '', refuse_for)
 end
 announce()
-return 1
+return '1'
