@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use anyhow::Context as _;
-use futures::FutureExt;
 use nix::sys::signal::{Signal as NixSignal, kill};
 use nix::unistd::Pid;
 use oncegate_config::terminal::output;
@@ -17,7 +16,7 @@ use oncegate_policy::{
 };
 use oncegate_store::{
     EmbeddedOptions, EmbeddedStore, Keyring, KeyringError, RedisConfig, RedisStore, SealedOptions,
-    SealedStore, SealingKey, Store, Unsealed,
+    SealedStore, SealingKey, Store, Unsealed, boxed,
 };
 use sd_notify::NotifyState;
 use tokio::runtime::Handle;
@@ -235,7 +234,7 @@ fn client_door(
     let gateway_of_requests = Arc::clone(gateway);
     Door {
         answer: Box::new(move |request| {
-            exchange(Arc::clone(&gateway_of_requests), request).boxed()
+            boxed(|| exchange(Arc::clone(&gateway_of_requests), request))
         }),
         runtimes,
         limits: Limits::from(&settings.listener),

@@ -51,6 +51,7 @@ use axum::body::Body;
 use futures::FutureExt;
 use http::{Request, Response};
 use oncegate_core::UnknownReason;
+use oncegate_store::boxed;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use self::account::Account;
@@ -101,7 +102,7 @@ async fn guarded(routed: Routed) -> Reply {
     let context = routed.context.clone();
     match prepare(routed).await {
         Ok(keyed) => {
-            let reply = detached(context, Box::pin(execute(keyed))).await;
+            let reply = detached(context, boxed(|| execute(keyed))).await;
             reached(Step::Replying);
             reply
         }

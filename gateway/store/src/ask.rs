@@ -69,7 +69,7 @@ macro_rules! events_by_ask {
             id: &'a oncegate_core::Identity,
             event: $event,
         ) -> $crate::Answered<'a, $verdict> {
-            Box::pin(self.ask(id, event))
+            $crate::boxed(move || self.ask(id, event))
         }
     )*};
 }

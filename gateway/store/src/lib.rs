@@ -54,6 +54,7 @@
 //! may send the same event again, by S2.
 
 mod ask;
+mod boxed;
 mod clock;
 pub mod conformance;
 mod embedded;
@@ -78,6 +79,7 @@ use oncegate_core::{
 };
 
 pub use crate::ask::{Ask, apply};
+pub use crate::boxed::boxed;
 pub use crate::clock::Clock;
 pub use crate::embedded::{Backup, DiskSpace, EmbeddedOptions, EmbeddedStore};
 pub use crate::error::{Certainty, Error, ErrorKind};

@@ -46,6 +46,7 @@ use oncegate_core::{
 use self::envelope::{Kind, is_sealed};
 use self::keyring::Print;
 pub use self::keyring::{Keyring, KeyringError, SealingKey};
+use crate::boxed::boxed;
 use crate::record::unreadable_reservation;
 use crate::{Answered, Error, Health, Listed, Page, ScanFilter, Sign, Store, Watch};
 
@@ -234,7 +235,7 @@ fn not_sealed() -> Unopened {
 
 impl Store for SealedStore {
     fn reserve<'a>(&'a self, id: &'a Identity, event: Reserve) -> Answered<'a, ReserveVerdict> {
-        Box::pin(self.reserve_any(id, event))
+        boxed(move || self.reserve_any(id, event))
     }
 
     fn dispatch<'a>(&'a self, id: &'a Identity, event: Dispatch) -> Answered<'a, DispatchVerdict> {
