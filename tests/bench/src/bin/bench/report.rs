@@ -1,8 +1,11 @@
 //! What a run says: one table, the targets, and the same as JSON lines for later comparisons.
 
+use std::env::consts::ARCH;
 use std::fs::{self, File};
 use std::io::Write;
+use std::num::NonZero;
 use std::path::{Path, PathBuf};
+use std::thread::available_parallelism;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::Result;
@@ -55,7 +58,29 @@ pub(crate) fn table(series: &[(Series, f64)], rounds: &Rounds) -> String {
     ));
     let contenders = series.iter().map(|(series, _)| series.0);
     text.push_str(&format!("Versions: {}.\n", versions::of(contenders)));
+    text.push_str(&format!("Processors: {}.\n", processors()));
     text
+}
+
+/// Their number and model: ratios differ between machines, too.
+fn processors() -> String {
+    let count = available_parallelism().map_or(1, NonZero::get);
+    let cpuinfo = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
+    format!("{count} × {}", model(&cpuinfo))
+}
+
+fn model(cpuinfo: &str) -> String {
+    let field = |name: &str| {
+        let mut fields = cpuinfo.lines().filter_map(|line| line.split_once(':'));
+        fields.find(|(key, _)| key.trim() == name).map(|(_, value)| value.trim())
+    };
+    // Virtual machines often have one name for several generations.
+    match (field("model name"), field("cpu family"), field("model")) {
+        (Some(name), Some(family), Some(model)) => {
+            format!("{name} (family {family}, model {model})")
+        }
+        (name, ..) => name.unwrap_or(ARCH).to_owned(),
+    }
 }
 
 /// Writes the table, every sample and finding; gives the file.
@@ -77,4 +102,16 @@ pub(crate) fn save(
         writeln!(file, "{}", json!({ "finding": finding }))?;
     }
     Ok(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_processor_is_named_by_what_the_kernel_says() {
+        let x86 = "cpu family\t: 25\nmodel\t\t: 1\nmodel name\t: AMD EPYC\n";
+        assert_eq!(model(x86), "AMD EPYC (family 25, model 1)");
+        assert_eq!(model("processor\t: 0\nCPU part\t: 0xd0c\n"), ARCH);
+    }
 }
