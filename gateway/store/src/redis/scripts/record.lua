@@ -12,7 +12,7 @@
 -- Plain locals, no tables and few functions, because each call pays for what is made here.
 local HEAD, HEAD_LEN = '>BBc33c16I8I8I8I8HBB', 87
 -- What version 2 has besides.
-local HEAD_2 = '>BBc33c16I8I8I8I8HBBI8'
+local HEAD_2 = HEAD .. 'I8'
 local CLAIMED, DISPATCHED, COMPLETED, TOMBSTONE, UNKNOWN, EXPIRED = 99, 100, 107, 116, 117, 120
 local LEASE_OVER, RESOLVED = 1, 5
 -- The highest codes known.
