@@ -18,6 +18,10 @@ use tokio::task::{JoinHandle, JoinSet};
 
 use crate::wait::{Gate, patiently};
 
+/// The name under which calls of the ledger's script are counted. A gateway makes them by its clock, so they
+/// come between the calls for requests at any time.
+pub const LEDGER: &str = "LEDGER";
+
 /// A proxy in front of Redis. Transparent until told otherwise.
 pub struct RedisWire {
     address: SocketAddr,
@@ -52,14 +56,14 @@ impl RedisWire {
         format!("redis://{}", self.address)
     }
 
-    /// The commands that have travelled so far, by name in capitals.
+    /// The commands that have travelled so far, by name in capitals, and see [`LEDGER`].
     pub fn commands(&self) -> BTreeMap<String, usize> {
         self.tap.commands.lock().expect("no tap panics").clone()
     }
 
-    /// Starts counting anew.
-    pub fn reset(&self) {
-        self.tap.commands.lock().expect("no tap panics").clear();
+    /// Starts counting anew. Returns the commands up to now.
+    pub fn reset(&self) -> BTreeMap<String, usize> {
+        std::mem::take(&mut self.tap.commands.lock().expect("no tap panics"))
     }
 
     /// The answer to the next script call is lost, and its connection with it.
@@ -178,7 +182,9 @@ async fn command(from: &mut BufReader<OwnedReadHalf>) -> io::Result<(String, Vec
         bytes.resize(begin + size + 2, 0);
         from.read_exact(&mut bytes[begin..]).await?;
         let text = || String::from_utf8_lossy(&bytes[begin..begin + size]).to_ascii_uppercase();
-        name.get_or_insert_with(text);
+        if name.get_or_insert_with(text) == "EVALSHA" && text().contains(":{HOUR-") {
+            name = Some(LEDGER.to_owned());
+        }
     }
     Ok((name.unwrap_or_default(), bytes))
 }

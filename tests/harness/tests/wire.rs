@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use oncegate_tests::gateway::Launch;
-use oncegate_tests::redis_wire::RedisWire;
+use oncegate_tests::redis_wire::{LEDGER, RedisWire};
 use oncegate_tests::world::payment;
 use oncegate_tests::{Answer, Gateway, Policy, Store, Upstream};
 
@@ -16,7 +16,7 @@ const CLIENTS: usize = 4;
 /// What a connection may say besides, not once for each request. `SET` tries every few seconds
 /// whether Redis takes writes, and leaves the gateway's sign in the store; `GET` reads its memos.
 const HOUSEKEEPING: &[&str] =
-    &["PING", "HELLO", "CLIENT", "INFO", "CONFIG", "ROLE", "TIME", "SET", "GET"];
+    &["PING", "HELLO", "CLIENT", "INFO", "CONFIG", "ROLE", "TIME", "SET", "GET", LEDGER];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_first_execution_costs_two_commands_and_a_replay_one() {
@@ -29,19 +29,22 @@ async fn a_first_execution_costs_two_commands_and_a_replay_one() {
     gateway.send(payment("\"warm\"")).await;
     store.cli(&["CONFIG", "RESETSTAT"]);
 
-    wire.reset();
+    let before = wire.reset();
     pay_all(&gateway, "fresh").await;
     assert_eq!(upstream.runs(), REQUESTS + 1);
-    assert_eq!(scripts(&wire.commands()), 2 * REQUESTS, "{:?}", wire.commands());
+    let fresh = wire.reset();
+    assert_eq!(scripts(&fresh), 2 * REQUESTS, "{fresh:?}");
 
-    wire.reset();
     pay_all(&gateway, "replayed").await;
     assert_eq!(upstream.runs(), REQUESTS + 1);
     assert_eq!(scripts(&wire.commands()), REQUESTS, "{:?}", wire.commands());
 
-    // The server counted the same.
+    // The server counted the same, and maybe calls of the ledger's script.
     let statistics = store.cli(&["INFO", "commandstats"]);
-    assert_eq!(calls(&statistics, "eval"), 3 * REQUESTS, "{statistics}");
+    let notes: usize =
+        [before, fresh, wire.commands()].iter().filter_map(|seen| seen.get(LEDGER)).sum();
+    let expected = 3 * REQUESTS..=3 * REQUESTS + notes;
+    assert!(expected.contains(&calls(&statistics, "eval")), "{statistics}");
 }
 
 /// Sends every payment once, and checks what became of it.
