@@ -75,7 +75,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
 use oncegate_core::{Identity, Next, Record, Timestamp};
-use redis::{Cmd, Script};
+use redis::{Cmd, Script, Value};
 use tokio::runtime::Handle;
 
 use self::announce::Announcements;
@@ -158,9 +158,18 @@ impl RedisStore {
 
     async fn ask<E: FromReply>(&self, id: &Identity, event: E) -> Result<E::Verdict, Error> {
         let name = self.keyspace.name(id);
-        match self.run(E::script(self.scripts), &name, &event.pack()).await {
-            Ok((said, lane)) => match E::read(&said) {
-                Some(verdict) => acknowledged(event, verdict, lane).await,
+        let (script, number) = (E::script(self.scripts), self.number());
+        let command = self.command(script, &name, &event.pack(), &number);
+        let reply = self.links.run(&name, script, &command).await;
+        match reply.and_then(|reply| answer_to(&number, reply)) {
+            Ok((said, mut lane)) => match E::read(&said) {
+                Some(verdict) => {
+                    // Somebody will act on it, so enough replicas must have what is behind it.
+                    if event.counts(&verdict) {
+                        lane.replicated().await?;
+                    }
+                    Ok(verdict)
+                }
                 None => unless_corrupt::<E>(give_up(&lane, &said)),
             },
             Err(error) if error.kind() == ErrorKind::Refused => {
@@ -198,7 +207,7 @@ impl RedisStore {
         }
     }
 
-    /// Runs a script, and makes sure that what comes back is its answer.
+    /// Runs a script, where the record of that name is.
     async fn run(
         &self,
         script: &Script,
@@ -207,30 +216,12 @@ impl RedisStore {
     ) -> Result<(Said, Lane), Error> {
         let number = self.number();
         let command = self.command(script, name, asked, &number);
-        self.answered(script, name, &command, &number).await
+        answer_to(&number, self.links.run(name, script, &command).await?)
     }
 
     /// Of the next call.
     fn number(&self) -> [u8; 8] {
         self.calls.fetch_add(1, Ordering::Relaxed).to_be_bytes()
-    }
-
-    /// Runs this call of a script, where the record of that name is.
-    async fn answered(
-        &self,
-        script: &Script,
-        name: &str,
-        command: &Cmd,
-        number: &[u8; 8],
-    ) -> Result<(Said, Lane), Error> {
-        let (reply, lane) = self.links.run(name, script, command).await?;
-        match Said::to(number, reply) {
-            Ok(said) => Ok((said, lane)),
-            Err(error) => {
-                lane.give_up(&error);
-                Err(error)
-            }
-        }
     }
 
     fn command(&self, script: &Script, name: &str, asked: &Packed, number: &[u8; 8]) -> Cmd {
@@ -296,16 +287,10 @@ impl RedisStore {
     }
 }
 
-/// A verdict that somebody will act on counts only once enough replicas have what is behind it.
-async fn acknowledged<E: FromReply>(
-    event: E,
-    verdict: E::Verdict,
-    mut lane: Lane,
-) -> Result<E::Verdict, Error> {
-    if event.counts(&verdict) {
-        lane.replicated().await?;
-    }
-    Ok(verdict)
+/// Makes sure that a reply is the answer to the call with this number.
+fn answer_to(number: &[u8; 8], (reply, lane): (Value, Lane)) -> Result<(Said, Lane), Error> {
+    let said = Said::to(number, reply).inspect_err(|error| lane.give_up(error))?;
+    Ok((said, lane))
 }
 
 /// An answer that makes no sense may be another call's, so its connection goes.

@@ -12,7 +12,6 @@
 //! it away when nobody waits there any more; a command whose caller left before it was written
 //! is not sent.
 
-use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -24,6 +23,8 @@ use redis::{Cmd, Pipeline, RedisResult, Value};
 use tokio::runtime::{Handle, Id};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
+use tokio::time::error::Elapsed;
+use tokio::time::{Timeout, timeout_at};
 
 use super::breaker::{Admitted, Breaker};
 use super::checks::{Configured, check};
@@ -179,8 +180,8 @@ impl Link {
         by: Deadline,
     ) -> Result<Value, Failed> {
         let watched = Watched::from(&*up);
-        let answer = pin!(up.connection.send_packed_command(command));
-        self.within(watched, by, answer).await
+        let answer = by.limit(up.connection.send_packed_command(command)).await;
+        self.judge(watched, by, answer)
     }
 
     /// Sends one command to a node that is taking its slot over.
@@ -198,7 +199,7 @@ impl Link {
             let mut answers = up.connection.send_packed_commands(&both, 1, 1).await?;
             Ok(answers.pop().unwrap_or(Value::Nil))
         };
-        self.within(watched, by, pin!(answer)).await
+        self.judge(watched, by, by.limit(answer).await)
     }
 
     /// Loads a script that Redis has forgotten.
@@ -210,7 +211,7 @@ impl Link {
     ) -> Result<(), Failed> {
         let watched = Watched::from(&*up);
         let load = script.load_async(&mut up.connection).map(|done| done.map(|_| Value::Nil));
-        self.within(watched, by, pin!(load)).await.map(|_| ())
+        self.judge(watched, by, by.limit(load).await).map(|_| ())
     }
 
     /// Waits until enough replicas have what was written on this connection up to now. Whatever
@@ -233,7 +234,8 @@ impl Link {
                 Error::unavailable("Redis answered WAIT with no number").because(error)
             })
         };
-        let acknowledged = tokio::time::timeout_at(by.at.into(), waits.acknowledged(wait))
+        let acknowledged = by
+            .limit(waits.acknowledged(wait))
             .await
             .unwrap_or_else(|_| Err(timed_out(by.timeout, false).error))
             .map_err(Error::maybe_applied)?;
@@ -248,15 +250,14 @@ impl Link {
         Err(Error::new(ErrorKind::NotReplicated, Certainty::MaybeApplied, message))
     }
 
-    /// The answer stays with the caller: a future that is handed over takes its room twice.
-    async fn within(
+    /// What the end of a wait means for the call, the breaker and the connection.
+    fn judge(
         &self,
         watched: Watched,
         by: Deadline,
-        answer: Pin<&mut impl Future<Output = RedisResult<Value>>>,
+        answer: Result<RedisResult<Value>, Elapsed>,
     ) -> Result<Value, Failed> {
-        let began = Instant::now();
-        let failed = match tokio::time::timeout_at(by.at.into(), answer).await {
+        let failed = match answer {
             Ok(Ok(Value::ServerError(error))) => {
                 self.breaker.note_answer();
                 classify(error.into())
@@ -274,7 +275,7 @@ impl Link {
                     tracing::warn!(server = %self.name, problem, "Redis circuit breaker open after repeated timeouts");
                 }
                 // The rest of a call that was sent on to here may be too short to judge by.
-                let fair = now - began >= by.timeout / 2;
+                let fair = now - watched.began >= by.timeout / 2;
                 timed_out(by.timeout, fair && watched.is_silent())
             }
         };
@@ -372,6 +373,10 @@ pub(super) struct Deadline {
 }
 
 impl Deadline {
+    fn limit<F: Future>(self, answer: F) -> Timeout<F> {
+        timeout_at(self.at.into(), answer)
+    }
+
     pub(super) fn left(self) -> Duration {
         self.at.saturating_duration_since(Instant::now())
     }
@@ -384,6 +389,7 @@ impl Deadline {
 
 /// A connection at the moment when a call goes out on it.
 struct Watched {
+    began: Instant,
     number: u64,
     admitted: Admitted,
     heard: Heard,
@@ -393,7 +399,13 @@ struct Watched {
 impl Watched {
     fn from(up: &Up) -> Self {
         let heard = up.connected.lines[up.line].heard.clone();
-        Self { number: up.number(), admitted: up.admitted, mark: heard.mark(), heard }
+        Self {
+            began: Instant::now(),
+            number: up.number(),
+            admitted: up.admitted,
+            mark: heard.mark(),
+            heard,
+        }
     }
 
     /// Whether nothing has come back since.

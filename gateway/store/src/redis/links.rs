@@ -66,13 +66,25 @@ impl Links {
     ) -> Result<(Value, Lane), Error> {
         let mut lane = self.lane(name)?;
         let by = lane.link.deadline(lane.up.since);
-        match (lane.run(script, command, by).await, self) {
+        match lane.link.send(&mut lane.up, command, by).await {
+            Ok(reply) => Ok((reply, lane)),
+            Err(failed) => {
+                Box::pin(self.recover(Call { name, script, command, by }, lane, failed)).await
+            }
+        }
+    }
+
+    /// Goes on after the first attempt, if Redis has run nothing and said why.
+    async fn recover(
+        &self,
+        call: Call<'_>,
+        mut lane: Lane,
+        failed: Failed,
+    ) -> Result<(Value, Lane), Error> {
+        match (lane.run_after(failed, &call).await, self) {
             (Ok(reply), _) => Ok((reply, lane)),
             (Err(failed), Self::One(_)) => Err(failed.error),
-            (Err(failed), Self::Many(cluster)) => {
-                let call = Call { cluster, name, script, command, by };
-                Box::pin(call.run_elsewhere(lane, failed)).await
-            }
+            (Err(failed), Self::Many(cluster)) => call.run_elsewhere(cluster, lane, failed).await,
         }
     }
 
@@ -123,9 +135,8 @@ impl Links {
     }
 }
 
-/// A call that a node of the cluster has not run.
+/// A call whose first attempt has failed.
 struct Call<'a> {
-    cluster: &'a Cluster,
     name: &'a str,
     script: &'a Script,
     command: &'a Cmd,
@@ -136,10 +147,11 @@ impl Call<'_> {
     /// Goes on from node to node until one runs it, or its time is over.
     async fn run_elsewhere(
         self,
+        cluster: &Cluster,
         mut lane: Lane,
         mut failed: Failed,
     ) -> Result<(Value, Lane), Error> {
-        let Self { cluster, by, .. } = self;
+        let by = self.by;
         let (mut redirects, mut pause) = (0, TRY_AGAIN_AFTER.0);
         loop {
             let Some(redirect) = failed.redirect else {
@@ -171,7 +183,7 @@ impl Call<'_> {
                 }
                 None => Lane::on(lane.link, lane.asking)?,
             };
-            failed = match lane.run(self.script, self.command, by).await {
+            failed = match lane.run(&self).await {
                 Ok(reply) => return Ok((reply, lane)),
                 Err(failed) => failed,
             };
@@ -234,17 +246,20 @@ impl Lane {
         }
     }
 
-    async fn run(&mut self, script: &Script, command: &Cmd, by: Deadline) -> Result<Value, Failed> {
-        match self.send_by(command, by).await {
-            Err(failed) if failed.is_no_script() => {
-                let loaded_and_sent = async {
-                    self.link.load(&mut self.up, script, by).await?;
-                    self.send_by(command, by).await
-                };
-                Box::pin(loaded_and_sent).await
-            }
+    async fn run(&mut self, call: &Call<'_>) -> Result<Value, Failed> {
+        match self.send_by(call.command, call.by).await {
+            Err(failed) => self.run_after(failed, call).await,
             done => done,
         }
+    }
+
+    /// Loads the script and sends the call again, if Redis had forgotten the script.
+    async fn run_after(&mut self, failed: Failed, call: &Call<'_>) -> Result<Value, Failed> {
+        if !failed.is_no_script() {
+            return Err(failed);
+        }
+        self.link.load(&mut self.up, call.script, call.by).await?;
+        self.send_by(call.command, call.by).await
     }
 
     async fn send_by(&mut self, command: &Cmd, by: Deadline) -> Result<Value, Failed> {

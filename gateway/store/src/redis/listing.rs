@@ -9,9 +9,9 @@ use std::collections::HashSet;
 use futures::future::try_join_all;
 use oncegate_core::{Identity, Record, hex, unhex};
 
-use super::RedisStore;
 use super::links::{Lane, Links};
 use super::reply::classify;
+use super::{RedisStore, answer_to};
 use crate::listing::{Bounds, Listed};
 use crate::record::Stored;
 use crate::{Error, ErrorKind, ScanFilter};
@@ -149,7 +149,7 @@ impl RedisStore {
             command.arg(name);
         }
         command.arg("").arg("").arg(&number);
-        let (said, lane) = self.answered(script, first, &command, &number).await?;
+        let (said, lane) = answer_to(&number, self.links.run(first, script, &command).await?)?;
         match said.bytes().len() == names.len() {
             true => Ok(said.bytes().iter().map(|told| *told != b'0').collect()),
             false => {
