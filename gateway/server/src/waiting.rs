@@ -5,6 +5,7 @@
 //! winner in another gateway is heard of through the store (`Store::watch`).
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use oncegate_core::Identity;
@@ -19,13 +20,11 @@ const WAITERS_MAX: usize = 10_000;
 #[derive(Default)]
 pub(crate) struct Waiting {
     queues: Mutex<Queues>,
+    /// Written under the lock and read without it: while nobody waits, an ending takes no lock.
+    waiters: AtomicUsize,
 }
 
-#[derive(Default)]
-struct Queues {
-    keys: HashMap<Identity, Queue>,
-    waiters: usize,
-}
+type Queues = HashMap<Identity, Queue>;
 
 struct Queue {
     wake: Arc<Notify>,
@@ -48,11 +47,10 @@ impl Waiting {
     /// finishes in between is not missed. `None` when there is no room.
     pub(crate) fn enter(self: &Arc<Self>, identity: Identity) -> Option<Ticket> {
         let mut queues = self.lock();
-        if queues.waiters >= WAITERS_MAX {
+        if self.waiters.load(Ordering::SeqCst) >= WAITERS_MAX {
             return None;
         }
         let queue = queues
-            .keys
             .entry(identity)
             .or_insert_with(|| Queue { wake: Arc::new(Notify::new()), waiters: 0 });
         if queue.waiters >= WAITERS_PER_KEY_MAX {
@@ -60,13 +58,15 @@ impl Waiting {
         }
         queue.waiters += 1;
         let wake = Arc::clone(&queue.wake);
-        queues.waiters += 1;
+        self.waiters.fetch_add(1, Ordering::SeqCst);
         Some(Ticket { waiting: Arc::clone(self), identity, wake })
     }
 
     /// An ending of this key is on record, or the key is free again.
     pub(crate) fn wake(&self, identity: &Identity) {
-        if let Some(queue) = self.lock().keys.get(identity) {
+        if self.waiters.load(Ordering::SeqCst) > 0
+            && let Some(queue) = self.lock().get(identity)
+        {
             queue.wake.notify_waiters();
         }
     }
@@ -84,13 +84,13 @@ impl Ticket {
 impl Drop for Ticket {
     fn drop(&mut self) {
         let mut queues = self.waiting.lock();
-        queues.waiters -= 1;
-        let left = queues.keys.get_mut(&self.identity).map(|queue| {
+        self.waiting.waiters.fetch_sub(1, Ordering::SeqCst);
+        let left = queues.get_mut(&self.identity).map(|queue| {
             queue.waiters -= 1;
             queue.waiters
         });
         if left == Some(0) {
-            queues.keys.remove(&self.identity);
+            queues.remove(&self.identity);
         }
     }
 }
@@ -122,7 +122,7 @@ mod tests {
         assert!(waiting.enter(KEY).is_none());
         assert!(waiting.enter(Identity([2; 32])).is_some());
         drop(tickets);
-        assert!(waiting.lock().keys.is_empty());
-        assert_eq!(waiting.lock().waiters, 0);
+        assert!(waiting.lock().is_empty());
+        assert_eq!(waiting.waiters.load(Ordering::SeqCst), 0);
     }
 }
