@@ -28,7 +28,7 @@ mod standing;
 mod upload;
 
 use std::collections::HashMap;
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
@@ -38,7 +38,6 @@ use bytes::Bytes;
 use http::Response;
 use http::request::Parts;
 use oncegate_policy::{Balance, PolicySet, Upstream};
-use tokio::time::Instant;
 
 pub use self::answer::Answer;
 pub use self::connect::Dial;
@@ -135,7 +134,7 @@ impl UpstreamClient {
         Ok(Arc::clone(&known.entry(upstream.name.clone()).or_insert_with(new).1))
     }
 
-    /// Sends a request whose body is at hand. Past the deadline the answer depends on whether the
+    /// Sends a request whose body is at hand. When `patience` ends, the answer depends on whether the
     /// request had been handed over by then. With a lease nothing is sent after its end, however
     /// long a connection was waited for.
     pub async fn send_buffered(
@@ -143,11 +142,10 @@ impl UpstreamClient {
         upstream: &Arc<Upstream>,
         parts: &Parts,
         body: &Bytes,
-        deadline: Instant,
+        patience: Pin<&mut impl Future<Output = ()>>,
         lease: Option<&LeaseEnd>,
     ) -> Result<Response<Answer>, CallError> {
         let outgoing = Outgoing::whole(parts, body, lease);
-        let patience = pin!(tokio::time::sleep_until(deadline));
         let answer = self.call(upstream, outgoing, patience).await?;
         // No such request asks for another protocol.
         match answer.status().is_informational() {
@@ -339,8 +337,11 @@ async fn attempt(
 
 #[cfg(test)]
 mod tests {
+    use std::pin::pin;
+
     use http::Request;
     use oncegate_policy::{Environment, Quick, quick};
+    use tokio::time::{Instant, sleep};
 
     use super::*;
 
@@ -374,9 +375,9 @@ mod tests {
         let wanted = Quick { upstream: "http://10.0.0.1".to_owned(), ..Quick::default() };
         let loaded = quick(&wanted, &Environment::default()).expect("a policy");
         let target = &loaded.policy.routes[0].upstream;
-        let deadline = Instant::now() + Duration::from_secs(5);
+        let patience = pin!(sleep(Duration::from_secs(5)));
         let body = bytes::Bytes::from_static(b"a charge");
-        let sent = client.send_buffered(target, &parts, &body, deadline, Some(&lease)).await;
+        let sent = client.send_buffered(target, &parts, &body, patience, Some(&lease)).await;
         let told = match sent {
             Ok(answer) => Ok(answer.status().as_u16()),
             Err(error) => Err(format!("{error:?}")),
@@ -422,8 +423,8 @@ mod tests {
         let send = async || {
             let request = Request::post("/pay").header("idempotency-key", "\"k\"").body(());
             let (parts, ()) = request.expect("a request").into_parts();
-            let deadline = Instant::now() + Duration::from_secs(5);
-            let answer = client.send_buffered(target, &parts, &body, deadline, None).await;
+            let patience = pin!(sleep(Duration::from_secs(5)));
+            let answer = client.send_buffered(target, &parts, &body, patience, None).await;
             let answer = answer.expect("an answer");
             http_body_util::BodyExt::collect(answer.into_body()).await.expect("whole");
         };

@@ -1,5 +1,6 @@
 //! Reads what proves a caller, and asks others about it.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use http::{HeaderName, HeaderValue, Response};
 use http_body_util::{BodyExt, Limited};
 use oncegate_http::errors::chain;
 use oncegate_http::upstream::{CallError, UpstreamClient};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 
 /// What an upstream says about callers or keys is short.
 const ANSWER_BYTES_MAX: usize = 256 << 10;
@@ -34,7 +35,8 @@ pub(super) async fn ask(
     request.headers_mut().extend(headers);
     let (parts, ()) = request.into_parts();
     let deadline = Instant::now() + within;
-    let sent = client.send_buffered(upstream, &parts, &Bytes::new(), deadline, None).await;
+    let patience = pin!(sleep_until(deadline));
+    let sent = client.send_buffered(upstream, &parts, &Bytes::new(), patience, None).await;
     let (head, body) = match sent {
         Ok(response) => response.into_parts(),
         Err(CallError::NeverSent(_, cause) | CallError::Ambiguous(_, cause)) => return Err(cause),

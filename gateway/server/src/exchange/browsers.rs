@@ -7,6 +7,7 @@
 //! browser asks.
 
 use std::hash::Hash;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, header};
 use oncegate_http::{Peer, hops};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::route::{canonicalise, host_name};
 use super::stage::Reply;
@@ -136,7 +137,8 @@ impl Page {
         let host = host_name(&parts)?;
         let found = generation.policy.route(&host, parts.method.as_str(), parts.uri.path())?;
         let (upstream, nothing) = (&found.route.upstream, Bytes::new());
-        let sent = gateway.upstream.send_buffered(upstream, &parts, &nothing, deadline, None).await;
+        let patience = pin!(sleep_until(deadline));
+        let sent = gateway.upstream.send_buffered(upstream, &parts, &nothing, patience, None).await;
         // With these a proxy says that the API is away.
         let answer = sent.ok().filter(|answer| !answer.status().is_server_error())?;
         let grant = Grant::of(answer.headers(), &self.origin);

@@ -1,7 +1,7 @@
 //! Step 5: the key goes upstream with the request, once, and what comes back is classified by
 //! what is *known* about it.
 
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -69,7 +69,10 @@ pub(crate) async fn forward(granted: Granted) -> Result<Called, Exit> {
     let filing = &keyed.filings.current;
     let _calling = context.gateway.running.begin(filing.identity, filing.fingerprint);
     let Buffered { parts, view, .. } = &mut keyed.buffered;
-    let outcome = permit.renewing(pin!(call(&context, parts, &view.body, &lease))).await;
+    let outcome = {
+        let patience = pin!(permit.renew_for(context.route.upstream_timeout));
+        call(&context, parts, &view.body, patience, &lease).await
+    };
     Ok(Called { permit, keyed, outcome })
 }
 
@@ -78,30 +81,30 @@ pub(super) async fn send(
     context: &Context,
     parts: &mut http::request::Parts,
     body: &Bytes,
-    deadline: Instant,
+    patience: Pin<&mut impl Future<Output = ()>>,
     lease: Option<&LeaseEnd>,
 ) -> Result<Response<Answer>, CallError> {
     let traced = context.trail.call(parts);
     let (client, upstream) = (&context.gateway.upstream, &context.route.upstream);
-    let sent = client.send_buffered(upstream, parts, body, deadline, lease).await;
+    let sent = client.send_buffered(upstream, parts, body, patience, lease).await;
     Call::over(traced, &sent);
     sent
 }
 
+/// Sends the request and reads the answer. `patience` is for both together.
 async fn call(
     context: &Context,
     parts: &mut http::request::Parts,
     body: &Bytes,
+    mut patience: Pin<&mut impl Future<Output = ()>>,
     lease: &LeaseEnd,
 ) -> CallOutcome {
-    let deadline = Instant::now() + context.route.upstream_timeout;
-    match send(context, parts, body, deadline, Some(lease)).await {
-        Ok(response) => {
-            let limit = context.guard().max_answer;
-            tokio::time::timeout_at(deadline, read(response, limit))
-                .await
-                .unwrap_or(CallOutcome::Ambiguous(UnknownReason::UpstreamTimeout))
-        }
+    match send(context, parts, body, patience.as_mut(), Some(lease)).await {
+        Ok(response) => tokio::select! {
+            biased;
+            outcome = read(response, context.guard().max_answer) => outcome,
+            () = patience => CallOutcome::Ambiguous(UnknownReason::UpstreamTimeout),
+        },
         Err(CallError::NeverSent(why, cause)) => {
             tracing::warn!(operation = %context.operation(), cause, "upstream unreachable; nothing was sent");
             CallOutcome::NeverSent(why)

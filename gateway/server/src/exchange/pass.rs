@@ -13,7 +13,7 @@ use http::{HeaderMap, HeaderValue, Method, Response, header};
 use hyper::body::Body as _;
 use oncegate_http::upstream::{Answer, CallError, LeaseRanOut, Lost};
 use oncegate_policy::{Protocol, Upstream};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use self::flow::{Flow, Moved};
 use super::forward::{clean, send};
@@ -113,8 +113,8 @@ pub(crate) async fn unprotected(mut buffered: Buffered, why: &'static str) -> Re
     }
     parts.headers.insert(header::CONTENT_LENGTH, HeaderValue::from(buffered.body().len()));
     let upstream = &context.route.upstream;
-    let deadline = Instant::now() + context.route.upstream_timeout;
-    match send(&context, &mut parts, buffered.body(), deadline, None).await {
+    let patience = pin!(sleep(context.route.upstream_timeout));
+    match send(&context, &mut parts, buffered.body(), patience, None).await {
         Ok(response) => {
             let mut response = answered(response, upstream);
             headers::strip_gateway_only(response.headers_mut());

@@ -19,7 +19,7 @@ use oncegate_core::{
 };
 use oncegate_http::upstream::LeaseEnd;
 use oncegate_store::{Certainty, Error, ErrorKind};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::task::TaskTracker;
 
 use crate::gateway::Gateway;
@@ -193,19 +193,29 @@ impl Dispatched {
 
     /// Awaits `call`, renewing the lease at a third of it for as long as the call takes. A call
     /// faster than that costs no store command.
-    pub(crate) async fn renewing<T>(&self, mut call: Pin<&mut impl Future<Output = T>>) -> T {
+    pub(crate) async fn renewing<T>(&self, call: Pin<&mut impl Future<Output = T>>) -> T {
         let held = self.held();
-        // A reservation that was slow to come has less than its whole lease left.
-        let now = Instant::now();
-        let left = held.lease_ends.at().saturating_duration_since(now);
-        let first = now + pause(held).min(left / 2);
-        if let Ok(done) = tokio::time::timeout_at(first, &mut call).await {
-            return done;
+        let renewals = async {
+            sleep_until(first_renewal(held, Instant::now())).await;
+            Box::pin(held.renew_for_ever()).await
+        };
+        tokio::select! {
+            biased;
+            done = call => done,
+            never = renewals => match never {},
         }
-        let renewals = std::pin::pin!(held.renew_for_ever());
-        match futures::future::select(call, renewals).await {
-            futures::future::Either::Left((done, _)) => done,
-            futures::future::Either::Right((never, _)) => match never {},
+    }
+
+    /// The timeout of a call, which renews the lease while it is awaited, as [`Dispatched::renewing`]
+    /// does. A fast call then has one timer for both.
+    pub(crate) fn renew_for(&self, timeout: Duration) -> impl Future<Output = ()> {
+        let (held, now) = (self.held(), Instant::now());
+        let (first, deadline) = (first_renewal(held, now), now + timeout);
+        async move {
+            sleep_until(first.min(deadline)).await;
+            if first < deadline {
+                let Err(_elapsed) = Box::pin(timeout_at(deadline, held.renew_for_ever())).await;
+            }
         }
     }
 }
@@ -217,6 +227,12 @@ async fn to_the_end<T: Send + 'static>(
     write: impl Future<Output = T> + Send + 'static,
 ) -> Option<T> {
     tasks.spawn(write).await.ok()
+}
+
+/// A reservation that was slow to come has less than its whole lease left.
+fn first_renewal(held: &Held, now: Instant) -> Instant {
+    let left = held.lease_ends.at().saturating_duration_since(now);
+    now + pause(held).min(left / 2)
 }
 
 /// A third of the lease, less up to a fifth of that so that gateways do not renew in step.

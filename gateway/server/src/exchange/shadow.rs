@@ -18,7 +18,7 @@ use oncegate_core::{Answer, OnUnknown, ReserveVerdict};
 use oncegate_http::upstream::CallError;
 use oncegate_policy::Meaning;
 use tokio::sync::oneshot;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 
 use self::tee::Tee;
 use super::authenticate::Caller;
@@ -111,7 +111,8 @@ async fn call(
     parts.headers.insert(header::CONTENT_LENGTH, body.len().into());
     let route = &context.route;
     let deadline = Instant::now() + route.upstream_timeout;
-    let sent = send(&context, &mut parts, &body, deadline, None);
+    let patience = pin!(sleep_until(deadline));
+    let sent = send(&context, &mut parts, &body, patience, None);
     let sent = context.trail.timed(TimedStep::Forward, pin!(sent)).await;
     match sent {
         Ok(response) => {

@@ -212,3 +212,19 @@ async fn a_release_is_sent_again_until_the_store_takes_it() {
     permit.release().await;
     assert_eq!(settled(&gateway).await, None);
 }
+
+/// The timeout may be shorter than the time to the first renewal, or many leases long.
+#[tokio::test(start_paused = true)]
+async fn the_timeout_of_a_call_ends_on_time_and_renews_the_lease_until_then() {
+    for (timeout, is_renewed) in [(LEASE / 10, false), (LEASE / 2, true), (LEASE * 5, true)] {
+        let gateway = gateway(&Plan::default()).await;
+        let permit = reserved(&gateway).await;
+        let (began, lease_ends) = (Instant::now(), permit.held().lease_ends.at());
+        let permit = permit.dispatch(LEASE, lease_ends);
+        permit.renew_for(timeout).await;
+        assert_eq!(began.elapsed(), timeout);
+        assert_eq!(permit.held().lease_ends.at() > lease_ends, is_renewed, "{timeout:?}");
+        assert!(!permit.held().lease_ends.is_over(), "{timeout:?}");
+        assert_eq!(permit.finish(completed()).await, Written::Yes);
+    }
+}

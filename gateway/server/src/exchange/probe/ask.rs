@@ -1,6 +1,7 @@
 //! One question to the upstream, and what its answer means. Decides nothing else.
 
 use std::fmt::Write as _;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use oncegate_policy::{
     Template, question_failed,
 };
 use serde_json::Value;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 
 use super::super::forward::{self, quoted};
 use super::super::kept::answer_of;
@@ -190,7 +191,8 @@ async fn try_ask(probe: &Probe, question: &Question, within: Duration) -> Result
     let deadline = Instant::now() + within.min(probe.timeout);
     let upstream = &context.route.upstream;
     let client = &context.gateway.upstream;
-    let sent = client.send_buffered(upstream, &parts, &Bytes::new(), deadline, None).await;
+    let patience = pin!(sleep_until(deadline));
+    let sent = client.send_buffered(upstream, &parts, &Bytes::new(), patience, None).await;
     let response = match sent {
         Ok(response) => response,
         Err(CallError::LeaseRanOut) => return Err(Why::NoAnswer),
