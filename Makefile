@@ -196,7 +196,7 @@ build-run:
 build-events:
 	$(CARGO) build --locked --workspace --bin oncegate --bin oncegate-events --bin events
 
-## The gateway as it is released, in half an hour the first time, and what measures it. Without the
+## The gateway as it is released, in 30 to 40 minutes the first time, and what measures it. Without the
 ## tests, whose features would be in what is measured.
 build-release: setup-bench
 	$(CARGO) build --release --locked --package oncegate-bench --features aws-lc
