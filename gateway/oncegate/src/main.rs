@@ -6,11 +6,10 @@ mod panics;
 use std::process::ExitCode;
 
 use clap::Parser;
+use oncegate_allocator::Allocator;
 
-/// It gives memory back that connections no longer use, however their pieces lie among others, and
-/// takes some system calls less. In the image the system's is musl's, with one lock for all threads.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: Allocator = Allocator;
 
 fn main() -> ExitCode {
     let arguments = cli::Arguments::parse();

@@ -18,6 +18,8 @@ use tokio::runtime::{Builder, Handle};
 
 /// Shorter than the time that calls are usually given.
 const BEAT: Duration = Duration::from_millis(100);
+/// After so many beats a thread frees the blocks that its allocator has kept.
+const BEATS_PER_CACHE: u32 = 10;
 
 thread_local! {
     static CURRENT: Cell<usize> = const { Cell::new(0) };
@@ -55,6 +57,9 @@ fn one(number: usize) -> io::Result<Handle> {
 /// each call of Redis would have such a one. Beside this one it has none.
 async fn beat() -> Infallible {
     loop {
-        tokio::time::sleep(BEAT).await;
+        oncegate_allocator::renew_cache();
+        for _ in 0..BEATS_PER_CACHE {
+            tokio::time::sleep(BEAT).await;
+        }
     }
 }

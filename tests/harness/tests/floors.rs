@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 /// From the ground up. A crate may depend on those of lower floors only.
 const FLOORS: [&[&str]; 7] = [
-    &["core", "tls"],
+    &["core", "tls", "allocator"],
     &["config"],
     &["store", "policy", "plugin-host"],
     &["http"],
