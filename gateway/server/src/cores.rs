@@ -63,3 +63,34 @@ async fn beat() -> Infallible {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::alloc::{GlobalAlloc, Layout};
+
+    use oncegate_allocator::Allocator;
+
+    use super::*;
+
+    /// Whether the block that was freed last is given out first, each time. mimalloc alone does not do that.
+    #[expect(unsafe_code, reason = "tests have another global allocator")]
+    fn reuses_blocks() -> bool {
+        let layout = Layout::new::<[u64; 8]>();
+        // SAFETY: the layout is not empty, and each block is freed once, with this layout.
+        let allocate_and_free = |_| unsafe {
+            let block = Allocator.alloc(layout);
+            assert!(!block.is_null());
+            Allocator.dealloc(block, layout);
+            block
+        };
+        let blocks = [(); 4].map(allocate_and_free);
+        blocks == [blocks[0]; 4]
+    }
+
+    #[tokio::test]
+    async fn serving_threads_have_the_allocators_cache_and_others_have_not() {
+        let serving = one(0).expect("a thread");
+        assert!(serving.spawn(async { reuses_blocks() }).await.expect("no panic"));
+        assert!(!reuses_blocks());
+    }
+}
