@@ -38,7 +38,8 @@ pub(crate) fn open(class: Class) {
     STACKS.with(|stacks| stacks[class.number()].room.set(room));
 }
 
-/// The block of this class that was kept last. It is the caller's now.
+/// The block of this class that was kept last. It is the caller's now. The next caller probably writes
+/// as many bytes as this one wants, so that much of the next block is prefetched.
 #[inline(never)]
 pub(crate) fn take(class: Class, wanted: usize) -> Option<NonNull<u8>> {
     STACKS.with(|stacks| {

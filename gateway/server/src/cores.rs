@@ -55,6 +55,8 @@ fn one(number: usize) -> io::Result<Handle> {
 
 /// A timer that is due before all others makes its runtime wake itself, by two system calls, and
 /// each call of Redis would have such a one. Beside this one it has none.
+///
+/// The same loop gives the thread its allocator cache, and empties it so that memory goes back to the system.
 async fn beat() -> Infallible {
     loop {
         oncegate_allocator::renew_cache();

@@ -70,7 +70,7 @@ pub(crate) async fn forward(granted: Granted) -> Result<Called, Exit> {
     let _calling = context.gateway.running.begin(filing.identity, filing.fingerprint);
     let Buffered { parts, view, .. } = &mut keyed.buffered;
     let outcome = {
-        let patience = pin!(permit.renew_for(context.route.upstream_timeout));
+        let patience = pin!(permit.renewing_timeout(context.route.upstream_timeout));
         call(&context, parts, &view.body, patience, &lease).await
     };
     Ok(Called { permit, keyed, outcome })

@@ -208,7 +208,7 @@ impl Dispatched {
 
     /// The timeout of a call, which renews the lease while it is awaited, as [`Dispatched::renewing`]
     /// does. A fast call then has one timer for both.
-    pub(crate) fn renew_for(&self, timeout: Duration) -> impl Future<Output = ()> {
+    pub(crate) fn renewing_timeout(&self, timeout: Duration) -> impl Future<Output = ()> {
         let (held, now) = (self.held(), Instant::now());
         let (first, deadline) = (first_renewal(held, now), now + timeout);
         async move {

@@ -221,7 +221,7 @@ async fn the_timeout_of_a_call_ends_on_time_and_renews_the_lease_until_then() {
         let permit = reserved(&gateway).await;
         let (began, lease_ends) = (Instant::now(), permit.held().lease_ends.at());
         let permit = permit.dispatch(LEASE, lease_ends);
-        permit.renew_for(timeout).await;
+        permit.renewing_timeout(timeout).await;
         assert_eq!(began.elapsed(), timeout);
         assert_eq!(permit.held().lease_ends.at() > lease_ends, is_renewed, "{timeout:?}");
         assert!(!permit.held().lease_ends.is_over(), "{timeout:?}");
