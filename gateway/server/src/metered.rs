@@ -12,7 +12,8 @@ use oncegate_core::{
     Release, ReleaseVerdict, Renew, RenewVerdict, Reserve, ReserveVerdict, Resolve, ResolveVerdict,
 };
 use oncegate_store::{
-    Error, Health, Heartbeat, LedgerPage, Listing, ScanFilter, Store, StoreFuture, Watch,
+    Error, Health, Heartbeat, LedgerPage, Listing, ScanFilter, Store, StoreFuture, Subscription,
+    Watch,
 };
 use prometheus_client::metrics::counter::Counter;
 
@@ -55,6 +56,8 @@ commands! {
     scan(limit: usize, filter: ScanFilter) -> Vec<(Identity, Record)>;
     list(from: Option<&str>, limit: usize, filter: ScanFilter) -> Listing;
     watch(id: &Identity) -> Watch;
+    publish(channel: &str, message: Vec<u8>) -> ();
+    subscribe(channel: &str) -> Option<Subscription>;
     note(hour: u64, added: LedgerPage) -> ();
     noted(hour: u64) -> LedgerPage;
     memo(name: &str) -> Option<Vec<u8>>;

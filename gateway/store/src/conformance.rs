@@ -61,6 +61,7 @@ macro_rules! conformance {
             s20_what_was_never_sent_is_not_remembered,
             s21_the_ledger_adds_up_page_by_page,
             s22_a_memo_is_replaced_in_one_step_and_is_no_record,
+            s23_a_message_reaches_the_subscribers_of_its_channel_in_order,
         );
     };
     (@each $subject:path: $($clause:ident),* $(,)?) => {$(
@@ -823,4 +824,32 @@ pub async fn s22_a_memo_is_replaced_in_one_step_and_is_no_record(subject: &dyn S
     assert_eq!(store.memo("register").await.expect("looked"), None);
     let listed = store.scan(10, ScanFilter::All).await.expect("a listing");
     assert!(listed.is_empty(), "{listed:?}");
+}
+
+/// S23.
+pub async fn s23_a_message_reaches_the_subscribers_of_its_channel_in_order(subject: &dyn Subject) {
+    let store = subject.store();
+    let subscribe = async |channel: &str| store.subscribe(channel).await.expect("subscribed");
+    store.publish("a", b"before any subscription".to_vec()).await.expect("published");
+    let (Some(first), Some(second), Some(mut other)) =
+        (subscribe("a").await, subscribe("a").await, subscribe("b").await)
+    else {
+        assert!(subscribe("a").await.is_none(), "a store has all channels or none");
+        return;
+    };
+    let messages = [vec![0, b'\r', b'\n', 0xff], Vec::new(), vec![7; 600 << 10], vec![1]];
+    for message in &messages {
+        store.publish("a", message.clone()).await.expect("published");
+    }
+    store.publish("b", vec![2]).await.expect("published");
+    let mut subscriptions = [first, second];
+    for subscription in &mut subscriptions {
+        for message in &messages {
+            assert!(subscription.recv().await.as_ref() == Some(message), "{}", message.len());
+        }
+    }
+    assert_eq!(other.recv().await, Some(vec![2]));
+    store.close().await;
+    assert_eq!(other.recv().await, None);
+    assert!(store.subscribe("a").await.is_err() && store.publish("a", vec![3]).await.is_err());
 }

@@ -78,7 +78,7 @@ use crate::listing::Bounds;
 use crate::record::StoredRecord;
 use crate::{
     Certainty, Clock, Error, ErrorKind, Health, Heartbeat, LedgerPage, Listing, ScanFilter, Store,
-    StoreFuture, TypedEvent, Watch,
+    StoreFuture, Subscription, TypedEvent, Watch,
 };
 
 /// Settings of an [`EmbeddedStore`].
@@ -301,6 +301,15 @@ impl Store for EmbeddedStore {
             let from = from.transpose()?;
             self.read(move |disk, now| disk.list(from, Bounds::part(limit), filter, now)).await
         })
+    }
+
+    /// No other process uses this store, so it has no channels.
+    fn publish<'a>(&'a self, _channel: &'a str, _message: Vec<u8>) -> StoreFuture<'a, ()> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
+    fn subscribe<'a>(&'a self, _channel: &'a str) -> StoreFuture<'a, Option<Subscription>> {
+        Box::pin(std::future::ready(Ok(None)))
     }
 
     fn note<'a>(&'a self, hour: u64, added: LedgerPage) -> StoreFuture<'a, ()> {

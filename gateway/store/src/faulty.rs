@@ -10,7 +10,7 @@ use oncegate_core::{Identity, Record};
 use crate::event::event_methods;
 use crate::{
     Certainty, Error, ErrorKind, Health, Heartbeat, LedgerPage, Listing, ScanFilter, Store,
-    StoreFuture, TypedEvent, Watch, apply,
+    StoreFuture, Subscription, TypedEvent, Watch, apply,
 };
 
 /// What happens to one call.
@@ -112,6 +112,14 @@ impl Store for FaultyStore {
 
     fn watch<'a>(&'a self, id: &'a Identity) -> StoreFuture<'a, Watch> {
         self.inner.watch(id)
+    }
+
+    fn publish<'a>(&'a self, channel: &'a str, message: Vec<u8>) -> StoreFuture<'a, ()> {
+        self.inner.publish(channel, message)
+    }
+
+    fn subscribe<'a>(&'a self, channel: &'a str) -> StoreFuture<'a, Option<Subscription>> {
+        self.inner.subscribe(channel)
     }
 
     fn note<'a>(&'a self, hour: u64, added: LedgerPage) -> StoreFuture<'a, ()> {

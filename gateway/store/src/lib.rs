@@ -44,6 +44,8 @@
 //! - **S21** Additions to a ledger page add up, and change no other page.
 //! - **S22** A metadata value stays until it is replaced or expires. Replacing it returns the old
 //!   value. No listing shows it as a record.
+//! - **S23** In a store that has channels and does not fail, a message reaches each subscription to
+//!   its channel and no other, unchanged and in order. `close` ends all subscriptions.
 //!
 //! [`Error::certainty`] says whether a failed call may have taken effect. Durability is not a
 //! clause, because it differs between stores: see the module of each.
@@ -65,6 +67,7 @@ mod memory;
 pub mod record;
 mod redis;
 mod sealed;
+mod subscription;
 mod watch;
 
 use std::time::Duration;
@@ -93,6 +96,7 @@ pub use crate::redis::{
 pub use crate::sealed::{
     Keyring, KeyringError, SealedOptions, SealedStore, SealingKey, UnsealedPolicy,
 };
+pub use crate::subscription::{SUBSCRIPTION_BYTES_MAX, Subscription};
 pub use crate::watch::Watch;
 
 /// The future that a [`Store`] call returns.
@@ -168,6 +172,23 @@ pub trait Store: Send + Sync + 'static {
     /// never reports anything, which is right for a store with one process.
     fn watch<'a>(&'a self, _id: &'a Identity) -> StoreFuture<'a, Watch> {
         Box::pin(std::future::ready(Ok(Watch::quiet())))
+    }
+
+    /// Sends a message to the subscriptions to `channel` at all gateways, including this one.
+    ///
+    /// A message may be lost, and is never stored. Await each call before the next to keep their
+    /// order. A failure does not affect [`Store::health`]. The default discards the message.
+    fn publish<'a>(&'a self, _channel: &'a str, _message: Vec<u8>) -> StoreFuture<'a, ()> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
+    /// Subscribes to the messages that are published on `channel` from now on.
+    ///
+    /// A subscription outlasts outages, and can begin during one; only their messages are lost. The
+    /// call fails if the store is closed or denies it. The default returns `None`, which is right
+    /// for a store with one process.
+    fn subscribe<'a>(&'a self, _channel: &'a str) -> StoreFuture<'a, Option<Subscription>> {
+        Box::pin(std::future::ready(Ok(None)))
     }
 
     /// Adds statistics to the ledger page of an hour, counted from 1970. Pages are kept for

@@ -13,9 +13,10 @@ use oncegate_core::{Identity, Next, Record, Timestamp};
 use crate::clock::MonotonicClock;
 use crate::event::event_methods;
 use crate::record::{StoredRecord, decode, step};
+use crate::subscription::Queue;
 use crate::{
     Clock, Error, Health, Heartbeat, LedgerPage, Listing, ScanFilter, Store, StoreFuture,
-    TypedEvent, Watch, ledger,
+    Subscription, TypedEvent, Watch, ledger,
 };
 
 /// A store in memory, for tests.
@@ -29,6 +30,7 @@ struct Inner {
     ledger: HashMap<u64, LedgerPage>,
     /// Metadata. It never expires, because this store is short-lived.
     memos: HashMap<String, Vec<u8>>,
+    channels: HashMap<String, Vec<Queue>>,
     closed: bool,
 }
 
@@ -37,7 +39,8 @@ impl MemoryStore {
     pub fn new(clock: Clock) -> Self {
         let clock = MonotonicClock::new(clock, Timestamp(0));
         let (records, ledger) = (HashMap::new(), HashMap::new());
-        let inner = Inner { clock, records, ledger, memos: HashMap::new(), closed: false };
+        let (memos, channels) = (HashMap::new(), HashMap::new());
+        let inner = Inner { clock, records, ledger, memos, channels, closed: false };
         Self { inner: Mutex::new(inner) }
     }
 
@@ -117,6 +120,27 @@ impl Store for MemoryStore {
         Box::pin(async move { Ok(Listing { records: self.matching(limit, filter)?, next: None }) })
     }
 
+    /// Delivers within the process, so that simulated gateways can share this store.
+    fn publish<'a>(&'a self, channel: &'a str, message: Vec<u8>) -> StoreFuture<'a, ()> {
+        Box::pin(async move {
+            for queue in self.open()?.channels.get_mut(channel).into_iter().flatten() {
+                queue.push(&message);
+            }
+            Ok(())
+        })
+    }
+
+    fn subscribe<'a>(&'a self, channel: &'a str) -> StoreFuture<'a, Option<Subscription>> {
+        Box::pin(async move {
+            let (subscription, queue) = Subscription::new(());
+            let mut inner = self.open()?;
+            let queues = inner.channels.entry(channel.to_owned()).or_default();
+            queues.retain(Queue::is_open);
+            queues.push(queue);
+            Ok(Some(subscription))
+        })
+    }
+
     fn note<'a>(&'a self, hour: u64, added: LedgerPage) -> StoreFuture<'a, ()> {
         Box::pin(async move {
             ledger::add(self.open()?.ledger.entry(hour).or_default(), added);
@@ -167,6 +191,7 @@ impl Store for MemoryStore {
             let mut inner = self.lock();
             inner.closed = true;
             inner.records.clear();
+            inner.channels.clear();
         })
     }
 }

@@ -45,6 +45,7 @@
 mod acl;
 mod backoff;
 mod breaker;
+mod channels;
 mod checks;
 mod cluster;
 mod config;
@@ -54,6 +55,7 @@ mod heartbeat;
 mod keyspace;
 mod listing;
 mod node;
+mod publisher;
 mod pubsub;
 mod read_counter;
 mod replica_wait;
@@ -61,6 +63,7 @@ mod reply;
 mod router;
 mod scripts;
 mod slots;
+mod subscriber;
 mod target;
 mod write_check;
 
@@ -68,7 +71,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
 use oncegate_core::{Identity, Next, Record, Timestamp};
 use redis::{Cmd, Script, Value};
@@ -80,9 +82,9 @@ pub use self::acl::{
 };
 pub use self::checks::REDIS_VERSION_MIN;
 pub use self::config::RedisConfig;
-use self::discovery::subscriber;
 use self::heartbeat::{HeartbeatShards, TAG_PREFIX};
 use self::keyspace::Keyspace;
+use self::publisher::Publisher;
 use self::pubsub::Subscriptions;
 use self::reply::{FromReply, ScriptReply, classify, read_peek};
 use self::router::{NodeConnection, Router};
@@ -93,15 +95,16 @@ use crate::listing::{Bounds, Listing};
 use crate::record::{StoredRecord, step};
 use crate::{
     Certainty, Clock, Error, ErrorKind, HEARTBEAT_TTL, Health, Heartbeat, LEDGER_HOURS, LedgerPage,
-    ScanFilter, Store, StoreFuture, Watch, ledger,
+    ScanFilter, Store, StoreFuture, Subscription, Watch, ledger,
 };
 
 /// A store in Redis, which many gateways can share.
 #[derive(Debug)]
 pub struct RedisStore {
-    router: Router,
+    router: Arc<Router>,
     server: Arc<ServerOptions>,
     subscriptions: Subscriptions,
+    publisher: Publisher,
     keyspace: Keyspace,
     scripts: &'static Scripts,
     /// In tests, the time that is passed to the scripts. Otherwise they use Redis's `TIME`.
@@ -138,16 +141,22 @@ impl RedisStore {
         if Handle::try_current().is_err() {
             return Err(misconfigured("the Redis store needs a tokio runtime".to_owned()));
         }
-        let router = Router::start(&target, scripts);
+        let router = Arc::new(Router::start(&target, scripts));
         let server = Arc::clone(&target.server);
-        let target = Arc::new(target);
-        let connector = move || {
-            let target = Arc::clone(&target);
-            async move { subscriber(&target).await }.boxed()
-        };
-        let subscriptions = Subscriptions::start(Box::new(connector), config.timeout);
+        let (subscriptions, publisher) =
+            (Subscriptions::start(&router, &server), Publisher::default());
         let (next_call, shards) = (AtomicU64::new(0), Mutex::default());
-        Ok(Self { router, server, subscriptions, keyspace, scripts, clock, next_call, shards })
+        Ok(Self {
+            router,
+            server,
+            subscriptions,
+            publisher,
+            keyspace,
+            scripts,
+            clock,
+            next_call,
+            shards,
+        })
     }
 
     /// Waits at most `within` until Redis is connected and has passed the checks. Returns the
@@ -293,7 +302,7 @@ impl RedisStore {
     }
 
     async fn heartbeat_all(&self, gateway: &str, number: u64) -> Result<Vec<Heartbeat>, Error> {
-        let Router::Sharded(cluster) = &self.router else {
+        let Router::Sharded(cluster) = &*self.router else {
             return Ok(vec![self.heartbeat_shard(TAG_PREFIX, gateway, number).await?]);
         };
         let mut shards = self.shards.lock().await;
@@ -361,6 +370,18 @@ impl Store for RedisStore {
         Box::pin(self.list_records(from, Bounds::part(limit), filter))
     }
 
+    fn publish<'a>(&'a self, channel: &'a str, message: Vec<u8>) -> StoreFuture<'a, ()> {
+        Box::pin(async move {
+            let channel = self.keyspace.channel(self.server.login.db(), channel);
+            self.publisher.publish(&self.router, &self.server, &channel, message).await
+        })
+    }
+
+    fn subscribe<'a>(&'a self, channel: &'a str) -> StoreFuture<'a, Option<Subscription>> {
+        let channel = self.keyspace.channel(self.server.login.db(), channel);
+        Box::pin(async move { self.subscriptions.subscribe(channel).await.map(Some) })
+    }
+
     fn note<'a>(&'a self, hour: u64, added: LedgerPage) -> StoreFuture<'a, ()> {
         Box::pin(async move { self.add_to_page(hour, &added).await.map(drop) })
     }
@@ -405,6 +426,7 @@ impl Store for RedisStore {
         Box::pin(async move {
             self.subscriptions.close();
             self.router.close();
+            self.publisher.close().await;
         })
     }
 }

@@ -5,9 +5,12 @@
 //!   ambiguous). An answer that is changed or moved to another record does not open. See
 //!   [`envelope`].
 //! - **Fingerprints** are stored as keyed tags, bound to their identity. See [`Keyring`].
+//! - **Messages** between gateways are sealed like answers, and bound to their channel. One that
+//!   does not open is dropped. See [`message`].
 //!
 //! Not sealed: identities (which are digests), owners, fences, times, states, the status of a
-//! tombstone, and the length of an answer. With compression, that length depends on the content.
+//! tombstone, the names of channels, and the length of an answer or message. With compression, an
+//! answer's length depends on its content.
 //!
 //! # Keys
 //!
@@ -36,6 +39,7 @@
 
 mod envelope;
 mod keyring;
+mod message;
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -48,18 +52,19 @@ use oncegate_core::{
     ReserveVerdict, Resolution, Resolve, ResolveVerdict, State, UnknownReason,
 };
 
-use self::envelope::{AnswerKind, is_sealed};
+use self::envelope::{AnswerKind, CAUSES_MAX, is_sealed};
 use self::keyring::StoredFingerprint;
 pub use self::keyring::{Keyring, KeyringError, SealingKey};
 use crate::record::unreadable_reservation;
-use crate::{Error, Health, Heartbeat, LedgerPage, Listing, ScanFilter, Store, StoreFuture, Watch};
+use crate::{
+    Error, Health, Heartbeat, LedgerPage, Listing, ScanFilter, Store, StoreFuture, Subscription,
+    Watch,
+};
 
 /// How often a reservation is tried while its record keeps changing.
 const ATTEMPTS_MAX: usize = 8;
-/// How many different causes are logged. It is limited because key names come from the store.
-const CAUSES_MAX: usize = 64;
 
-/// How to treat records that are not sealed.
+/// How to treat records and messages that are not sealed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum UnsealedPolicy {
     /// Use them, so that sealing can be switched on under traffic.
@@ -86,7 +91,7 @@ impl Default for SealedOptions {
 /// A store wrapper that encrypts answers and fingerprints.
 pub struct SealedStore {
     inner: Arc<dyn Store>,
-    ring: Keyring,
+    ring: Arc<Keyring>,
     options: SealedOptions,
     logged: Mutex<HashSet<String>>,
 }
@@ -97,7 +102,7 @@ struct OpenError(String);
 impl SealedStore {
     /// Wraps `inner`.
     pub fn new(inner: Arc<dyn Store>, ring: Keyring, options: SealedOptions) -> Self {
-        Self { inner, ring, options, logged: Mutex::default() }
+        Self { inner, ring: Arc::new(ring), options, logged: Mutex::default() }
     }
 
     /// Logs each cause once, without the identity. The caller's verdict is counted elsewhere.
@@ -344,6 +349,24 @@ impl Store for SealedStore {
 
     fn watch<'a>(&'a self, id: &'a Identity) -> StoreFuture<'a, Watch> {
         self.inner.watch(id)
+    }
+
+    fn publish<'a>(&'a self, channel: &'a str, message: Vec<u8>) -> StoreFuture<'a, ()> {
+        Box::pin(async move {
+            let message = match self.ring.current() {
+                Some(key) => message::seal(key, channel, &message)?,
+                None => message,
+            };
+            self.inner.publish(channel, message).await
+        })
+    }
+
+    fn subscribe<'a>(&'a self, channel: &'a str) -> StoreFuture<'a, Option<Subscription>> {
+        Box::pin(async move {
+            let Some(sealed) = self.inner.subscribe(channel).await? else { return Ok(None) };
+            let accepts_unsealed = self.options.unsealed == UnsealedPolicy::Accept;
+            Ok(Some(message::opened(sealed, Arc::clone(&self.ring), accepts_unsealed, channel)))
+        })
     }
 
     fn note<'a>(&'a self, hour: u64, added: LedgerPage) -> StoreFuture<'a, ()> {

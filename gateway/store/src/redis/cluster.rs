@@ -16,7 +16,7 @@ use tokio::task::JoinHandle;
 use super::backoff::Backoff;
 use super::connect::query_once;
 use super::discovery::PrimaryLocator;
-use super::node::Node;
+use super::node::{Node, Primary};
 use super::scripts::Scripts;
 use super::slots::SlotMap;
 use super::target::{Address, ServerOptions};
@@ -125,6 +125,18 @@ impl Cluster {
     pub(super) fn map(&self) -> Result<SlotMap, Error> {
         let state = self.inner.state();
         state.map.clone().ok_or_else(|| Error::unavailable(state.no_map_reason()))
+    }
+
+    /// The first primary of the map that is connected.
+    pub(super) fn any_primary(&self) -> Result<Primary, Error> {
+        let state = self.inner.state();
+        if state.closed {
+            return Err(Error::closed());
+        }
+        let map = state.map.as_ref().ok_or_else(|| Error::unavailable(state.no_map_reason()))?;
+        let connected = |address: &Address| state.nodes.get(address)?.primary().ok();
+        let primary = map.primaries().iter().find_map(connected);
+        primary.ok_or_else(|| Error::unavailable("no primary of the Redis Cluster is connected"))
     }
 
     /// All primaries. Fails if a slot has none.

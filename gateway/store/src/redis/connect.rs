@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use redis::aio::{MultiplexedConnection, PubSub};
 use redis::{AsyncConnectionConfig, Cmd, RedisConnectionInfo, RedisError, RedisResult, Value};
+use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
@@ -18,8 +19,14 @@ use crate::Error;
 const QUEUE_MAX: usize = 1024;
 /// How much is collected for one write to the socket.
 const WRITE_BYTES: usize = 64 << 10;
+/// Finds a dead peer of an idle connection within 25 s, and keeps firewalls from forgetting it.
+const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
+    .with_time(Duration::from_secs(10))
+    .with_interval(Duration::from_secs(5))
+    .with_retries(3);
 
 /// The task that reads and writes the socket. Dropping this closes the socket.
+#[derive(Debug)]
 pub(super) struct Driver(pub(super) JoinHandle<()>);
 
 impl Drop for Driver {
@@ -77,7 +84,10 @@ async fn socket(server: &ServerOptions, address: &Address) -> Result<Box<dyn Soc
     let stream = TcpStream::connect((address.host.as_str(), address.port))
         .await
         .map_err(|error| failed("cannot connect to", &error))?;
-    stream.set_nodelay(true).map_err(|error| failed("cannot set up the socket to", &error))?;
+    stream
+        .set_nodelay(true)
+        .and_then(|()| SockRef::from(&stream).set_tcp_keepalive(&KEEPALIVE))
+        .map_err(|error| failed("cannot set up the socket to", &error))?;
     let Some(tls) = &server.tls else { return Ok(Box::new(stream)) };
     let name = address.tls_name().map_err(|problem| failed("no TLS with", &problem))?;
     let stream = TlsConnector::from(tls.clone())

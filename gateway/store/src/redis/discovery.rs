@@ -5,12 +5,10 @@ use std::time::{Duration, Instant};
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use redis::aio::PubSub;
 use redis::{Cmd, Value};
 
-use super::connect::{self, query_once};
-use super::target::{Address, ServerOptions, Target, Topology};
-use crate::Error;
+use super::connect::query_once;
+use super::target::{Address, ServerOptions, Topology};
 
 /// How often a connected server is checked again.
 const RECHECK_EVERY: Duration = Duration::from_secs(10);
@@ -105,28 +103,6 @@ impl EpochTracker {
         *self = Self { epoch, behind_since: None };
         Ok(())
     }
-}
-
-/// Opens a Pub/Sub connection to the primary, or to any node of a cluster, where every node
-/// forwards messages.
-pub(super) async fn subscriber(target: &Target) -> Result<PubSub, Error> {
-    let server = &target.server;
-    let mut problems = Vec::new();
-    let addresses = match (PrimaryLocator::new(&target.topology), &target.topology) {
-        (None, Topology::Cluster(seeds)) => seeds.clone(),
-        (None, Topology::Standalone(_) | Topology::Sentinel(..)) => Vec::new(),
-        (Some(locator), _) => match locator.find(server).await {
-            Ok(address) => vec![address],
-            Err(problem) => return Err(Error::unavailable(problem)),
-        },
-    };
-    for address in addresses {
-        match connect::subscriber(server, &address).await {
-            Ok(subscriber) => return Ok(subscriber),
-            Err(problem) => problems.push(problem),
-        }
-    }
-    Err(Error::unavailable(problems.join("; ")))
 }
 
 impl std::fmt::Display for PrimaryLocator {

@@ -1,4 +1,4 @@
-//! The names of all Redis keys.
+//! The names of all Redis keys and channels.
 
 use oncegate_core::{Identity, hex, unhex};
 
@@ -63,6 +63,12 @@ impl Keyspace {
     /// The name of a gateway's heartbeat with this hash tag.
     pub(super) fn heartbeat(&self, tag: &str, gateway: &str) -> String {
         format!("{}{tag}}}{gateway}", self.prefix)
+    }
+
+    /// The name of a channel for messages. It contains the database, because Pub/Sub is shared by
+    /// all databases of a server.
+    pub(super) fn channel(&self, database: i64, name: &str) -> String {
+        format!("{}channel-{database}-{name}}}", self.prefix)
     }
 
     /// Matches every record's name, and maybe more.

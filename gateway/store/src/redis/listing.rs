@@ -135,7 +135,7 @@ impl RedisStore {
     /// Keeps the names of records that may be running or unknown.
     async fn keep_unsettled(&self, names: Vec<String>) -> Result<Vec<String>, Error> {
         // A cluster refuses a call with keys in several slots.
-        let per_call = if matches!(self.router, Router::Single(_)) { FILTER_STEP } else { 1 };
+        let per_call = if matches!(*self.router, Router::Single(_)) { FILTER_STEP } else { 1 };
         let mut calls = Vec::new();
         for names in names.chunks(per_call) {
             calls.push(self.unsettled(names));

@@ -104,6 +104,27 @@ pub(super) struct ConnectionHandle {
     pub(super) since: Instant,
 }
 
+/// A server that passed the checks, for as long as its node keeps the present connections to it.
+/// Pub/Sub connections follow it, so they need no checks of their own.
+#[derive(Debug)]
+pub(super) struct Primary {
+    pub(super) address: Address,
+    /// The number of the node's [`ConnectionSet`].
+    number: u64,
+    state: watch::Receiver<NodeState>,
+}
+
+impl Primary {
+    pub(super) fn is_in_use(&self) -> bool {
+        matches!(&*self.state.borrow(), NodeState::Up(set, _) if set.number == self.number)
+    }
+
+    /// Returns when the server is no longer in use.
+    pub(super) async fn given_up(&mut self) {
+        while self.is_in_use() && self.state.changed().await.is_ok() {}
+    }
+}
+
 /// One Redis server, with its connections and its circuit breaker.
 pub(super) struct Node {
     state: Arc<watch::Sender<NodeState>>,
@@ -153,12 +174,7 @@ impl Node {
         if let Some(problem) = self.breaker_open(now) {
             return Err(breaker_open(problem));
         }
-        let set = match &*self.state.borrow() {
-            NodeState::Up(set, _) => Arc::clone(set),
-            NodeState::Starting => return Err(Error::unavailable(STARTING)),
-            NodeState::Down(problem) => return Err(Error::unavailable(problem.clone())),
-            NodeState::Closed => return Err(Error::closed()),
-        };
+        let set = self.connection_set()?;
         let admission = self.breaker.admit(now, self.server.timeout);
         let index = set.index_for_runtime();
         Ok(ConnectionHandle {
@@ -168,6 +184,25 @@ impl Node {
             admission: admission.map_err(breaker_open)?,
             since: now,
         })
+    }
+
+    /// The server that this node is connected to now.
+    pub(super) fn primary(&self) -> Result<Primary, Error> {
+        let set = self.connection_set()?;
+        Ok(Primary {
+            address: set.address.clone(),
+            number: set.number,
+            state: self.state.subscribe(),
+        })
+    }
+
+    fn connection_set(&self) -> Result<Arc<ConnectionSet>, Error> {
+        match &*self.state.borrow() {
+            NodeState::Up(set, _) => Ok(Arc::clone(set)),
+            NodeState::Starting => Err(Error::unavailable(STARTING)),
+            NodeState::Down(problem) => Err(Error::unavailable(problem.clone())),
+            NodeState::Closed => Err(Error::closed()),
+        }
     }
 
     /// The deadline of a call that started at `began`.

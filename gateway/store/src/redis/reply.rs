@@ -322,6 +322,17 @@ pub(super) fn classify(error: RedisError) -> CallFailure {
     CallFailure { error, ends_connection, no_script, redirect }
 }
 
+/// As [`classify`], for a Pub/Sub command. A denial names the rights, because they are optional.
+pub(super) fn classify_pubsub(error: RedisError) -> CallFailure {
+    if error.code() != Some("NOPERM") {
+        return classify(error);
+    }
+    let message = "the Redis user may not use Pub/Sub: it needs +publish +subscribe +unsubscribe \
+                   and the channels of the namespace (&NAMESPACE:*)";
+    let error = Error::new(ErrorKind::Denied, Certainty::NotApplied, message).because(error);
+    CallFailure { error, ends_connection: false, no_script: false, redirect: None }
+}
+
 fn without_known_code(error: RedisError) -> CallFailure {
     let (kind, ends_connection, message) = if error.is_io_error() {
         (ErrorKind::Unavailable, true, "the connection to Redis broke")

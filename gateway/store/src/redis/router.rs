@@ -11,7 +11,7 @@ use redis::{Cmd, Script, Value};
 
 use super::cluster::Cluster;
 use super::discovery::PrimaryLocator;
-use super::node::{ConnectionHandle, Deadline, Node};
+use super::node::{ConnectionHandle, Deadline, Node, Primary};
 use super::reply::{CallFailure, Redirect};
 use super::scripts::Scripts;
 use super::slots::slot_of;
@@ -104,6 +104,14 @@ impl Router {
                 }
                 Err(error)
             }
+        }
+    }
+
+    /// A connected primary, for Pub/Sub. In a cluster, every node forwards all messages.
+    pub(super) fn any_primary(&self) -> Result<Primary, Error> {
+        match self {
+            Self::Single(node) => node.primary(),
+            Self::Sharded(cluster) => cluster.any_primary(),
         }
     }
 

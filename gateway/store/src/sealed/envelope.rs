@@ -30,6 +30,9 @@ const LABEL: &[u8] = b"oncegate sealed answer 1";
 const NONCE_LEN: usize = 24;
 /// A larger uncompressed length is corruption. It is far above what any policy allows.
 const PLAIN_BYTES_MAX: usize = 1 << 30;
+/// How many different reasons for not opening are logged. It is limited because key names come from
+/// the store.
+pub(super) const CAUSES_MAX: usize = 64;
 
 /// The kind of a sealed answer. One kind never opens as the other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,8 +57,13 @@ pub(super) fn is_sealed(answer: &Answer) -> bool {
     answer.status == 0
 }
 
-fn associated_data(head: &[u8], kind: AnswerKind, id: &Identity) -> Vec<u8> {
-    [LABEL, head, &[kind.code()], &id.0].concat()
+/// What an answer is bound to.
+fn binding(kind: AnswerKind, id: &Identity) -> Vec<u8> {
+    [&[kind.code()][..], &id.0].concat()
+}
+
+fn associated_data(head: &[u8], binding: &[u8]) -> Vec<u8> {
+    [LABEL, head, binding].concat()
 }
 
 fn cipher(key: &SealingKey) -> XChaCha20Poly1305 {
@@ -72,24 +80,35 @@ pub(super) fn seal(
 ) -> Result<Answer, Error> {
     let mut plain = Vec::new();
     encode_answer(answer, &mut plain);
+    let body = seal_bytes(key, &binding(kind, id), &plain, compress_above)?;
+    Ok(Answer { status: 0, headers: Vec::new(), body })
+}
+
+/// Makes an envelope that opens only with the same `binding`.
+pub(super) fn seal_bytes(
+    key: &SealingKey,
+    binding: &[u8],
+    plain: &[u8],
+    compress_above: Option<usize>,
+) -> Result<Vec<u8>, Error> {
     let smaller =
-        compress_above.filter(|above| plain.len() > *above).and_then(|_| compressed(&plain));
+        compress_above.filter(|above| plain.len() > *above).and_then(|_| compressed(plain));
     let mut body = vec![FORMAT, key.name().len() as u8];
     body.extend_from_slice(key.name().as_bytes());
     body.push(u8::from(smaller.is_some()));
-    let aad = associated_data(&body, kind, id);
+    let aad = associated_data(&body, binding);
     let mut nonce = [0; NONCE_LEN];
     getrandom::fill(&mut nonce).map_err(|error| {
         Error::unavailable("the system gives no random bytes to seal with").because(error)
     })?;
-    let msg = smaller.as_ref().unwrap_or(&plain);
+    let msg = smaller.as_deref().unwrap_or(plain);
     let sealed = cipher(key).encrypt(&XNonce::from(nonce), Payload { msg, aad: &aad });
     let sealed = sealed.map_err(|_| {
         Error::new(ErrorKind::Refused, Certainty::NotApplied, "the answer is too large to seal")
     })?;
     body.extend_from_slice(&nonce);
     body.extend_from_slice(&sealed);
-    Ok(Answer { status: 0, headers: Vec::new(), body })
+    Ok(body)
 }
 
 /// `None` where it would not be smaller.
@@ -120,9 +139,7 @@ pub(super) fn open(
         let name = String::from_utf8_lossy(parts.name);
         return Err(format!("its answer is sealed with {name:?}, a key that is not configured"));
     };
-    let aad = associated_data(parts.head, kind, id);
-    let payload = Payload { msg: parts.sealed, aad: &aad };
-    let opened = cipher(key).decrypt(&XNonce::from(parts.nonce), payload).map_err(|_| {
+    let opened = parts.decrypt(key, &binding(kind, id)).ok_or_else(|| {
         let name = key.name();
         format!(
             "its answer does not open with the key {name:?}: it was changed, it belongs to \
@@ -136,16 +153,24 @@ pub(super) fn open(
         .ok_or_else(|| "its answer opens, and makes no sense".to_owned())
 }
 
-struct Envelope<'a> {
+/// The parts of an envelope.
+pub(super) struct Envelope<'a> {
     head: &'a [u8],
-    name: &'a [u8],
+    /// The name of the key.
+    pub(super) name: &'a [u8],
     compressed: bool,
     nonce: [u8; NONCE_LEN],
     sealed: &'a [u8],
 }
 
 impl<'a> Envelope<'a> {
-    fn read(body: &'a [u8]) -> Option<Self> {
+    /// `None` if the envelope was changed, or sealed with another key or binding.
+    pub(super) fn decrypt(&self, key: &SealingKey, binding: &[u8]) -> Option<Vec<u8>> {
+        let payload = Payload { msg: self.sealed, aad: &associated_data(self.head, binding) };
+        cipher(key).decrypt(&XNonce::from(self.nonce), payload).ok()
+    }
+
+    pub(super) fn read(body: &'a [u8]) -> Option<Self> {
         let ([format, len], rest) = body.split_first_chunk()?;
         let (name, rest) = rest.split_at_checked(usize::from(*len))?;
         let ([flag], rest) = rest.split_first_chunk()?;

@@ -4,6 +4,7 @@ mod breaker;
 mod cluster;
 mod command_counts;
 mod cuts;
+mod messages;
 mod partition;
 mod pubsub;
 mod replica_wait;

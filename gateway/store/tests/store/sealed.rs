@@ -414,3 +414,58 @@ async fn operators_see_opened_records_and_can_settle_them() {
     assert!(matches!(&kept.state, State::Completed { answer, .. } if answer.status == 0));
     assert!(replays(&self::verdict_of(&sealing, 1, 3).await, b"it was done"));
 }
+
+/// What `store` receives of the messages that `send` publishes on the channel `joins`.
+async fn received(store: &dyn Store, send: impl Future<Output = ()>) -> Vec<Vec<u8>> {
+    let mut subscription = store.subscribe("joins").await.expect("subscribed").expect("channels");
+    send.await;
+    // The memory store has delivered when `publish` returns.
+    let ready = || futures::FutureExt::now_or_never(subscription.recv()).flatten();
+    let received = async { std::iter::from_fn(ready).collect() };
+    tokio::task::coop::unconstrained(received).await
+}
+
+async fn publish(store: &dyn Store, message: &[u8]) {
+    store.publish("joins", message.to_vec()).await.expect("published");
+}
+
+#[tokio::test]
+async fn a_message_opens_with_every_key_of_the_ring_and_with_no_other() {
+    let (_, inner, _) = memory();
+    let send = async {
+        for name in ["old", "foreign", "new"] {
+            publish(&sealed(&inner, &[name]), name.as_bytes()).await;
+        }
+    };
+    assert_eq!(received(&sealed(&inner, &["new", "old"]), send).await, [b"old", b"new"]);
+}
+
+#[tokio::test]
+async fn a_message_that_is_not_sealed_follows_the_policy() {
+    let (_, inner, _) = memory();
+    let without_key = SealedStore::new(inner.clone(), Keyring::default(), ACCEPTING);
+    let accepting = SealedStore::new(inner.clone(), ring(&["a"]), ACCEPTING);
+    assert_eq!(received(&accepting, publish(&without_key, b"plain")).await, [b"plain"]);
+    assert!(received(&sealed(&inner, &["a"]), publish(&without_key, b"plain")).await.is_empty());
+}
+
+#[tokio::test]
+async fn a_message_that_is_changed_cut_or_moved_to_another_channel_is_dropped() {
+    let (_, inner, _) = memory();
+    let store = sealed(&inner, &["a"]);
+    let mut other = inner.subscribe("other").await.expect("subscribed").expect("channels");
+    store.publish("other", b"moved".to_vec()).await.expect("published");
+    let moved = other.recv().await.expect("a message");
+    let intact = received(&*inner, publish(&store, b"intact")).await.remove(0);
+    let send = async {
+        publish(&*inner, &moved).await;
+        for at in 0..intact.len() {
+            let mut changed = intact.clone();
+            changed[at] ^= 1;
+            publish(&*inner, &changed).await;
+            publish(&*inner, &intact[..at]).await;
+        }
+        publish(&*inner, &intact).await;
+    };
+    assert_eq!(received(&store, send).await, [b"intact"]);
+}

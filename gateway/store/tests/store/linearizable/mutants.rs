@@ -7,7 +7,8 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use oncegate_core::*;
 use oncegate_store::{
-    Error, Health, Heartbeat, LedgerPage, Listing, ScanFilter, Store, StoreFuture, Watch,
+    Error, Health, Heartbeat, LedgerPage, Listing, ScanFilter, Store, StoreFuture, Subscription,
+    Watch,
 };
 
 use super::histories::Scenario;
@@ -229,6 +230,14 @@ impl Store for BuggyStore {
 
     fn watch<'a>(&'a self, id: &'a Identity) -> StoreFuture<'a, Watch> {
         self.inner.watch(id)
+    }
+
+    fn publish<'a>(&'a self, channel: &'a str, message: Vec<u8>) -> StoreFuture<'a, ()> {
+        self.inner.publish(channel, message)
+    }
+
+    fn subscribe<'a>(&'a self, channel: &'a str) -> StoreFuture<'a, Option<Subscription>> {
+        self.inner.subscribe(channel)
     }
 
     fn note<'a>(&'a self, hour: u64, added: LedgerPage) -> StoreFuture<'a, ()> {

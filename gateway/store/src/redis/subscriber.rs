@@ -1,0 +1,189 @@
+//! The background task that owns the subscribed connection, and restores it.
+//!
+//! The connection may be idle for hours and sends no command of its own. Two things notice its
+//! silent death: TCP keepalive (see [`super::connect`]), and the checks of the connections for
+//! records. It goes to the same server as these, and is given up with them. So it also leaves a
+//! primary that hangs or was replaced.
+
+use std::sync::{Arc, Weak};
+
+use futures::StreamExt;
+use redis::Msg;
+use redis::aio::{PubSubSink, PubSubStream};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::backoff::Backoff;
+use super::channels::{Channels, Request};
+use super::connect;
+use super::node::Primary;
+use super::reply::classify_pubsub;
+use super::router::Router;
+use super::target::ServerOptions;
+use crate::{Error, ErrorKind};
+
+/// Operators see this name in log lines and use it in `RUST_LOG`, so it must not change.
+const LOG_TARGET: &str = "oncegate_store::redis::announce";
+
+/// Subscribes to the [`Channels`], and delivers their messages.
+pub(super) struct SubscriberTask {
+    router: Weak<Router>,
+    server: Arc<ServerOptions>,
+    channels: Arc<Channels>,
+    subscriber: Option<Subscriber>,
+    /// When to subscribe to all channels again. Set while a subscription may be missing.
+    restore_at: Option<Instant>,
+    backoff: Backoff,
+    /// The present outage is in the log.
+    has_warned: bool,
+}
+
+struct Subscriber {
+    sink: PubSubSink,
+    stream: PubSubStream,
+    primary: Primary,
+    since: Instant,
+}
+
+/// What wakes the task.
+enum Input {
+    Request(Request),
+    Message(Msg),
+    Broken,
+    Restore,
+    Closed,
+}
+
+impl SubscriberTask {
+    pub(super) fn new(
+        router: Weak<Router>,
+        server: Arc<ServerOptions>,
+        channels: Arc<Channels>,
+    ) -> Self {
+        let (subscriber, backoff) = (None, Backoff::default());
+        Self { router, server, channels, subscriber, restore_at: None, backoff, has_warned: false }
+    }
+
+    pub(super) async fn run(mut self, mut inbox: mpsc::UnboundedReceiver<Request>) {
+        loop {
+            match self.next(&mut inbox).await {
+                Input::Message(message) => {
+                    self.channels.deliver(message.get_channel_name(), message.get_payload_bytes());
+                }
+                Input::Request(request) => self.handle(request).await,
+                Input::Broken => self.disconnect(),
+                Input::Restore => self.restore().await,
+                Input::Closed => return,
+            }
+        }
+    }
+
+    async fn next(&mut self, inbox: &mut mpsc::UnboundedReceiver<Request>) -> Input {
+        let restore_at = self.restore_at;
+        let message = async {
+            let Some(subscriber) = &mut self.subscriber else {
+                return std::future::pending().await;
+            };
+            tokio::select! {
+                message = subscriber.stream.next() => message,
+                () = subscriber.primary.given_up() => None,
+            }
+        };
+        let restore = async {
+            match restore_at {
+                Some(at) => sleep_until(at).await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            message = message => message.map_or(Input::Broken, Input::Message),
+            request = inbox.recv() => request.map_or(Input::Closed, Input::Request),
+            () = restore => Input::Restore,
+        }
+    }
+
+    async fn handle(&mut self, request: Request) {
+        match request {
+            // A slow connection attempt for each caller who has left would let requests pile up.
+            Request::Subscribe(_, done) if done.is_closed() && self.subscriber.is_none() => {
+                self.restore_later();
+            }
+            Request::Subscribe(channel, done) => {
+                let subscribed = self.subscribe(&channel).await;
+                if subscribed.as_ref().is_err_and(|error| error.kind() != ErrorKind::Denied) {
+                    self.restore_later();
+                }
+                // The caller may have stopped waiting.
+                drop(done.send(subscribed));
+            }
+            Request::Unsubscribe(channel) => {
+                if let Some(subscriber) = &mut self.subscriber {
+                    let result =
+                        timeout(self.server.timeout, subscriber.sink.unsubscribe(&channel)).await;
+                    if !matches!(result, Ok(Ok(()))) {
+                        self.disconnect();
+                    }
+                }
+            }
+        }
+    }
+
+    /// Connects if necessary. A timeout or a fatal error closes the connection.
+    async fn subscribe(&mut self, channel: &str) -> Result<(), Error> {
+        if self.subscriber.is_none() {
+            self.connect().await?;
+        }
+        let Some(subscriber) = &mut self.subscriber else { return Err(Error::closed()) };
+        let result = timeout(self.server.timeout, subscriber.sink.subscribe(channel)).await;
+        let failed = match result {
+            Ok(Ok(())) => return Ok(()),
+            Ok(Err(error)) => classify_pubsub(error),
+            Err(_elapsed) => {
+                self.disconnect();
+                return Err(Error::unavailable("no answer to a subscription in time"));
+            }
+        };
+        if failed.ends_connection {
+            self.disconnect();
+        }
+        Err(failed.error)
+    }
+
+    async fn connect(&mut self) -> Result<(), Error> {
+        let primary = self.router.upgrade().ok_or_else(Error::closed)?.any_primary()?;
+        let connection = connect::subscriber(&self.server, &primary.address).await;
+        let (sink, stream) = connection.map_err(Error::unavailable)?.split();
+        self.subscriber = Some(Subscriber { sink, stream, primary, since: Instant::now() });
+        Ok(())
+    }
+
+    fn disconnect(&mut self) {
+        if let Some(subscriber) = self.subscriber.take() {
+            self.backoff.record_connection(subscriber.since.elapsed());
+        }
+        self.channels.notify_all();
+        self.restore_later();
+    }
+
+    fn restore_later(&mut self) {
+        self.restore_at.get_or_insert_with(|| Instant::now() + self.backoff.next());
+    }
+
+    /// Subscribes again for the remaining listeners. Without any it does not connect.
+    async fn restore(&mut self) {
+        self.restore_at = None;
+        for name in self.channels.names() {
+            if let Err(error) = self.subscribe(&name).await {
+                if !std::mem::replace(&mut self.has_warned, true) {
+                    tracing::warn!(target: LOG_TARGET, %error, "Redis Pub/Sub is unavailable: waiting requests are not notified, and streams at other gateways cannot be joined");
+                }
+                return self.restore_later();
+            }
+        }
+        if self.subscriber.is_some() && std::mem::take(&mut self.has_warned) {
+            tracing::info!(target: LOG_TARGET, "Redis Pub/Sub is available again");
+        }
+        // Messages that were published in between are lost.
+        self.channels.notify_all();
+    }
+}

@@ -1,0 +1,71 @@
+//! Sealed messages between gateways: [`MARK`], then an [`envelope`] that is bound to the channel.
+//!
+//! Messages are not compressed, so their length says nothing more about their content.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use super::envelope::{self, CAUSES_MAX, Envelope};
+use super::keyring::{Keyring, SealingKey};
+use crate::{Error, Subscription};
+
+/// Tells a sealed message from a plain one.
+const MARK: &[u8] = b"\xffsealed\xff";
+
+/// No kind of answer has this first byte, so a message never opens as an answer, nor the reverse.
+fn binding(channel: &str) -> Vec<u8> {
+    [b"m", channel.as_bytes()].concat()
+}
+
+/// Seals a message for this channel.
+pub(super) fn seal(key: &SealingKey, channel: &str, message: &[u8]) -> Result<Vec<u8>, Error> {
+    Ok([MARK, &envelope::seal_bytes(key, &binding(channel), message, None)?].concat())
+}
+
+/// Opens each message of `subscription`, and drops those that do not open. Each cause is logged
+/// once.
+pub(super) fn opened(
+    subscription: Subscription,
+    ring: Arc<Keyring>,
+    accepts_unsealed: bool,
+    channel: &str,
+) -> Subscription {
+    let (binding, mut logged) = (binding(channel), HashSet::new());
+    subscription.filter_map(move |message| {
+        let cause = match open(&ring, accepts_unsealed, &binding, message) {
+            Ok(message) => return Some(message),
+            Err(cause) => cause,
+        };
+        if logged.len() < CAUSES_MAX && logged.insert(cause.clone()) {
+            tracing::error!(cause, "a message from another gateway is dropped");
+        }
+        None
+    })
+}
+
+/// The error is a message for the operator.
+fn open(
+    ring: &Keyring,
+    accepts_unsealed: bool,
+    binding: &[u8],
+    message: Vec<u8>,
+) -> Result<Vec<u8>, String> {
+    let Some(sealed) = message.strip_prefix(MARK) else {
+        return match accepts_unsealed {
+            true => Ok(message),
+            false => Err("it is not sealed, and `sealing.accept_unsealed` is false".to_owned()),
+        };
+    };
+    let envelope = Envelope::read(sealed).ok_or("its envelope is damaged")?;
+    let name = || String::from_utf8_lossy(envelope.name);
+    let key = ring
+        .named(envelope.name)
+        .ok_or_else(|| format!("it is sealed with {:?}, a key that is not configured", name()))?;
+    envelope.decrypt(key, binding).ok_or_else(|| {
+        format!(
+            "it does not open with the key {:?}: it was changed, it belongs to another channel, \
+             or the key is another one of that name",
+            name()
+        )
+    })
+}
