@@ -96,6 +96,8 @@ mod bounds;
 mod config;
 pub mod lists;
 mod once;
+#[cfg(feature = "protocol")]
+pub mod protocol;
 pub mod words;
 
 use alloc::string::String;
@@ -233,7 +235,8 @@ pub fn bad_request(code: &str, detail: impl Into<String>) -> Decision {
 }
 
 /// Makes a [`Plugin`] the plugin of this component; `settle` and `probe` behind it say that it is
-/// a [`Settle`] and a [`Probe`] as well.
+/// a [`Settle`] and a [`Probe`] as well. The feature `protocol` adds `interpret`, `refuse`,
+/// `remember` and `adapt`.
 #[macro_export]
 macro_rules! export {
     ($plugin:ty $(, $besides:ident)*) => {
@@ -303,6 +306,9 @@ macro_rules! export_besides {
         }
 
         $crate::bindings::probe::export_probe!(Exported with_types_in $crate::bindings::probe);
+    };
+    ($other:ident $plugin:ty) => {
+        $crate::export_protocol!($other $plugin);
     };
 }
 
