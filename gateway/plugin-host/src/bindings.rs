@@ -11,6 +11,7 @@ wasmtime::component::bindgen!({
         world guest {
             include oncegate:plugin/plugin@1.0.0;
             import oncegate:plugin/answer@1.0.0;
+            import oncegate:plugin/protocol-types@1.0.0;
         }
     ",
     world: "oncegate:host/guest",

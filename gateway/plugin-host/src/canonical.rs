@@ -327,6 +327,11 @@ impl Pointer {
         text.strip_prefix('/')?.split('/').map(unescape).collect::<Option<_>>().map(Self)
     }
 
+    /// Its member names and indices, without escapes.
+    pub(crate) fn steps(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(|step| &**step)
+    }
+
     /// Whether it names the whole document.
     pub(crate) fn is_whole(&self) -> bool {
         self.0.is_empty()
@@ -339,7 +344,7 @@ fn unescape(step: &str) -> Option<Box<str>> {
 }
 
 /// Digits without a leading zero; `01` and `-` are not indices.
-fn array_index(step: &str) -> Option<usize> {
+pub(crate) fn array_index(step: &str) -> Option<usize> {
     let canonical = step == "0" || !step.starts_with(['0', '+']);
     canonical.then(|| step.parse().ok()).flatten()
 }

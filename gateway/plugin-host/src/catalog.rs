@@ -21,6 +21,7 @@ use crate::compile_cache::{CacheCounts, FunctionCache, Functions};
 use crate::compile_cost;
 use crate::error::LoadError;
 use crate::imports::{self, HostState};
+use crate::protocol::ProtocolExports;
 use crate::source::{ContentDigest, Origin, Wasi};
 use crate::text::one_line;
 use crate::wasi;
@@ -35,6 +36,7 @@ pub(crate) struct CompiledComponent {
     pub(crate) settles: bool,
     /// Whether it exports `ask` and `judge`.
     pub(crate) probes: bool,
+    pub(crate) protocol: ProtocolExports,
     /// Whether it has the exports that a snapshot needs (see `instrument`).
     pub(crate) is_instrumented: bool,
 }
@@ -183,7 +185,21 @@ fn compile(
         return Err(LoadError::WrongInterface(rule.into()));
     }
     let (settles, probes) = (has("settle"), has("ask"));
-    Ok(CompiledComponent { digest, pre, exports, settles, probes, is_instrumented: false })
+    let protocol = ProtocolExports {
+        interpret: has("interpret"),
+        refuse: has("refuse"),
+        remember: has("remember"),
+        adapt: has("adapt"),
+    };
+    Ok(CompiledComponent {
+        digest,
+        pre,
+        exports,
+        settles,
+        probes,
+        protocol,
+        is_instrumented: false,
+    })
 }
 
 /// Rejects a core module. It has the magic number of a component, but another version.

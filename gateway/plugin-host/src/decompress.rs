@@ -68,7 +68,12 @@ impl Request {
 
 /// The single coding of a body. Stacked codings are not supported: no known client sends them.
 pub(crate) fn coding(headers: &HeaderMap) -> Option<Coding> {
-    let mut lines = headers.get_all(CONTENT_ENCODING).iter();
+    coding_in(headers, CONTENT_ENCODING.as_str())
+}
+
+/// The single coding that the header `name` names.
+pub(crate) fn coding_in(headers: &HeaderMap, name: &str) -> Option<Coding> {
+    let mut lines = headers.get_all(name).iter();
     let (Some(only), None) = (lines.next(), lines.next()) else { return None };
     match only.to_str().ok()?.trim().to_ascii_lowercase().as_str() {
         "gzip" | "x-gzip" => Some(Coding::Gzip),
@@ -82,7 +87,12 @@ pub(crate) fn coding(headers: &HeaderMap) -> Option<Coding> {
 
 /// The decompressed body, if it has at most `limit` bytes; `None` when the body counts as sent.
 pub fn decompress(headers: &HeaderMap, body: &[u8], limit: usize) -> Option<Vec<u8>> {
-    match coding(headers)? {
+    decode(coding(headers)?, body, limit)
+}
+
+/// Like [`decompress`], with a known coding.
+pub(crate) fn decode(coding: Coding, body: &[u8], limit: usize) -> Option<Vec<u8>> {
+    match coding {
         _ if body.is_empty() => None,
         Coding::Gzip => read_all(&mut MultiGzDecoder::new(body), Vec::new(), limit),
         // Some clients omit the zlib header that the RFC requires.

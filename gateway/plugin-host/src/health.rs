@@ -37,7 +37,7 @@ pub struct Health {
 pub struct FailedCall {
     /// The request of the call.
     pub request: Arc<Request>,
-    /// The upstream's response, if the call was `settle`.
+    /// The upstream's response, if the call was `settle`, `interpret` or `adapt`.
     pub answer: Option<Arc<Answer>>,
 }
 

@@ -16,7 +16,7 @@ use wasmtime::component::Component;
 use wasmtime::{Engine, ResourceLimiter};
 
 use crate::bindings::oncegate::plugin::body::BodyError;
-use crate::bindings::oncegate::plugin::{answer, body, log, request, tools, types};
+use crate::bindings::oncegate::plugin::{answer, body, log, protocol_types, request, tools, types};
 use crate::canonical::{Json, JsonError, Pointer};
 use crate::environment::Environment;
 use crate::error::{Abort, LoadError};
@@ -25,7 +25,7 @@ use crate::guest_log::GuestLog;
 use crate::limits::Limits;
 use crate::manifest::Needs;
 use crate::parts::hmac_with;
-use crate::request::{Answer, Request};
+use crate::request::{Answer, BodyCache, Content, Request};
 use crate::source::Wasi;
 use crate::ticker::TICK;
 use crate::warnings::Warning;
@@ -70,6 +70,8 @@ pub(crate) struct HostState {
     needs: Needs,
     /// The upstream response of the current call.
     answer: Option<Arc<Answer>>,
+    /// Whether the current call is one of the world `protocol`, which reads JSON by its outline.
+    is_protocol_call: bool,
     /// Only with `wasi = "frozen"`. Boxed, because most instances have none.
     frozen: Option<Box<FrozenWasi>>,
     calls_left: u32,
@@ -93,6 +95,7 @@ impl HostState {
             request: None,
             needs: Needs::default(),
             answer: None,
+            is_protocol_call: false,
             frozen,
             calls_left: limits.host_calls,
             log: GuestLog::default(),
@@ -119,11 +122,24 @@ impl HostState {
         self.answer = Some(answer);
     }
 
+    /// Lets an export of the world `protocol` read this request and this message.
+    pub(crate) fn bind_protocol(
+        &mut self,
+        request: Arc<Request>,
+        needs: Needs,
+        answer: Option<Arc<Answer>>,
+    ) {
+        self.bind_request(request, needs);
+        self.answer = answer;
+        self.is_protocol_call = true;
+    }
+
     /// Ends a call, and drops its request and response.
     pub(crate) fn unbind(&mut self) {
         self.log.end(&self.environment.name, self.request.as_deref());
         self.request = None;
         self.answer = None;
+        self.is_protocol_call = false;
     }
 
     pub(crate) fn frozen(&mut self) -> Result<&mut FrozenWasi, Abort> {
@@ -161,7 +177,11 @@ impl HostState {
         }
         let declared = self.needs.body;
         let request = self.request()?;
-        Ok(if declared { Ok(request) } else { Err(BodyError::NotBuffered) })
+        Ok(match request.cache.content {
+            _ if !declared => Err(BodyError::NotBuffered),
+            Content::Body | Content::Message => Ok(request),
+            Content::NoMessage => Err(BodyError::NotForm),
+        })
     }
 
     /// Warns of an invalid pointer. Plugins tend to report that error as an invalid body.
@@ -235,6 +255,8 @@ impl ResourceLimiter for MemoryLimiter {
 }
 
 impl types::Host for HostState {}
+
+impl protocol_types::Host for HostState {}
 
 impl request::Host for HostState {
     fn method(&mut self) -> wasmtime::Result<String> {
@@ -323,7 +345,8 @@ impl body::Host for HostState {
 
     fn json(&mut self, pointer: String) -> wasmtime::Result<Result<Option<String>, BodyError>> {
         self.check_pointer(&pointer);
-        Ok(self.body()?.and_then(|request| json_at(request.json(), &pointer)))
+        let read = if self.is_protocol_call { json_by_outline } else { json_at };
+        Ok(self.body()?.and_then(|request| read(&request.cache, &request.body, &pointer)))
     }
 
     fn json_sha256(&mut self) -> wasmtime::Result<Result<Vec<u8>, BodyError>> {
@@ -379,19 +402,39 @@ impl answer::Host for HostState {
 
     fn json(&mut self, pointer: String) -> wasmtime::Result<Result<Option<String>, BodyError>> {
         self.check_pointer(&pointer);
-        Ok(self
-            .answer_with_body()?
-            .and_then(|(answer, body)| json_at(answer.cache.json(body), &pointer)))
+        let read = if self.is_protocol_call { json_by_outline } else { json_at };
+        Ok(self.answer_with_body()?.and_then(|(answer, body)| read(&answer.cache, body, &pointer)))
     }
 }
 
 /// The value at `pointer` as canonical text.
-fn json_at(document: Result<&Json, JsonError>, pointer: &str) -> Result<Option<String>, BodyError> {
+fn json_at(cache: &BodyCache, body: &[u8], pointer: &str) -> Result<Option<String>, BodyError> {
     let pointer = Pointer::parse(pointer).ok_or(BodyError::BadPointer)?;
-    match document?.at(&pointer).map(Json::to_text) {
-        Some(text) if text.len() > READ_BYTES_MAX => Err(BodyError::TooLarge),
-        value => Ok(value),
+    cache.json(body)?.at(&pointer).map(bounded_text).transpose()
+}
+
+/// Like [`json_at`], but parses only the value itself.
+fn json_by_outline(
+    cache: &BodyCache,
+    body: &[u8],
+    pointer: &str,
+) -> Result<Option<String>, BodyError> {
+    let pointer = Pointer::parse(pointer).ok_or(BodyError::BadPointer)?;
+    let Some(span) = cache.span(body, &pointer)? else { return Ok(None) };
+    if span.len() > READ_BYTES_MAX {
+        return Err(BodyError::TooLarge);
     }
+    match Json::parse(&body[span]) {
+        Ok(value) => bounded_text(&value).map(Some),
+        // Half a surrogate pair, for example. `not-json` would deny that the value exists.
+        Err(JsonError::NotJson) => Err(BodyError::TooLarge),
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn bounded_text(value: &Json) -> Result<String, BodyError> {
+    let text = value.to_text();
+    if text.len() > READ_BYTES_MAX { Err(BodyError::TooLarge) } else { Ok(text) }
 }
 
 /// Fails if the list is too large to return to a guest.

@@ -130,8 +130,18 @@ impl Instance {
         Ok(finding.into())
     }
 
+    /// Shows the next call, which is one of the world `protocol`, a request and a message.
+    pub(crate) fn bind_protocol(
+        &mut self,
+        request: Arc<Request>,
+        needs: Needs,
+        answer: Option<Arc<Answer>>,
+    ) {
+        self.store.data_mut().bind_protocol(request, needs, answer);
+    }
+
     /// Calls an optional export.
-    async fn call<P, R>(&mut self, name: &str, params: P) -> Result<R, DeriveError>
+    pub(crate) async fn call<P, R>(&mut self, name: &str, params: P) -> Result<R, DeriveError>
     where
         P: ComponentNamedList + Lower + Send + Sync + 'static,
         R: Lift + Send + Sync + 'static,

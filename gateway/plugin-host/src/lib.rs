@@ -13,7 +13,8 @@
 //!   be interrupted; the memory limit bounds them. Past a limit, the instance is dropped and the
 //!   call returns a [`DeriveError`]. The next request is not affected.
 //! - **It returns** a decision, which is validated (`decision`). The host makes keys from *parts*
-//!   (`parts`), so no guest hashes or joins values.
+//!   (`parts`), so no guest hashes or joins values. A protocol plugin also returns meanings,
+//!   refusals (`protocol`) and changes to a replay (`edits`), which the host validates and applies.
 //!
 //! A plugin must be a pure function, because a retry is recognised by getting the same key. The
 //! imports and the engine's settings for floating point (`engine`) enforce that. It is also tested:
@@ -32,6 +33,7 @@ mod decision;
 mod decompress;
 mod decompress_stream;
 mod deprecated;
+mod edits;
 mod engine;
 mod environment;
 mod error;
@@ -51,12 +53,15 @@ mod limits;
 mod loading;
 mod manifest;
 mod multipart;
+mod outline;
 mod part_error;
 mod parts;
 mod plain_key;
 mod plugin;
 mod probing;
+mod protocol;
 mod request;
+mod response_headers;
 mod reuse;
 mod runtime;
 mod samples;
@@ -67,6 +72,7 @@ mod source;
 mod text;
 mod ticker;
 mod trap;
+mod view;
 mod warnings;
 mod wasi;
 mod yielding;
@@ -76,6 +82,7 @@ pub use decision::{Decision, KeySource, Refusal, Tracking};
 pub use decompress::decompress;
 pub use decompress_stream::decompress_stream;
 pub use deprecated::*;
+pub use edits::{Adapted, AdaptedMessage};
 pub use error::{DeriveError, LoadError, Problem};
 pub use health::{FailedCall, Health};
 pub use host::Host;
@@ -87,6 +94,7 @@ pub use part_error::PartError;
 pub use parts::{Part, Resolved, derived_key, digest, resolve, resolve_into};
 pub use plugin::{Cost, Plugin};
 pub use probing::{Finding, ProbeRequest, Question};
+pub use protocol::{GatewayRefusal, Interpretation, ProtocolExports, Replay};
 pub use request::{Answer, BodyCache, Request};
 pub use settlement::Settlement;
 pub use source::{PluginSource, Wasi};

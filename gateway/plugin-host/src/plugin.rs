@@ -1,5 +1,7 @@
 //! [`Plugin`]: a loaded plugin and its calls.
 
+mod protocol_calls;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -378,7 +380,7 @@ impl Plugin {
                 samples::check_agreement(name, first, checker.judge(question, &answer).await)?;
             }
         }
-        Ok(())
+        self.run_protocol_samples(checker).await
     }
 }
 

@@ -10,8 +10,9 @@ use http::header::CONTENT_TYPE;
 use oncegate_core::hex;
 use sha2::{Digest, Sha256};
 
-use crate::canonical::{Json, JsonError};
+use crate::canonical::{Json, JsonError, Pointer};
 use crate::form::{self, Field};
+use crate::outline::{Outline, Span};
 
 /// A complete request, built once by the server. The body is buffered before any plugin is called,
 /// so a slow client never holds an instance.
@@ -47,7 +48,7 @@ pub struct Request {
     pub cache: BodyCache,
 }
 
-/// An upstream response, as `settle` and `judge` see it.
+/// An upstream response, as `settle` and `judge` see it; for a protocol plugin, one message of it.
 ///
 /// Build it with `Answer { status, headers, body, ..Answer::default() }`.
 #[derive(Default)]
@@ -70,11 +71,43 @@ pub struct BodyCache {
     json_text: OnceLock<Bytes>,
     form: OnceLock<Option<Vec<Field>>>,
     decompressed: OnceLock<Option<Arc<Request>>>,
+    message: OnceLock<Option<Arc<Request>>>,
+    outline: OnceLock<Option<Box<Outline>>>,
     /// Identifies a request without a trace ID in log lines. Assigned on first use.
     number: OnceLock<u64>,
+    pub(crate) content: Content,
+}
+
+/// What [`Request::body`] holds (see `view`).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Content {
+    /// The body of the HTTP request.
+    #[default]
+    Body,
+    /// The one message in that body.
+    Message,
+    /// The body, in which no single message was found. The plugin must not read it as one.
+    NoMessage,
 }
 
 impl BodyCache {
+    pub(crate) fn of(content: Content) -> Self {
+        Self { content, ..Self::default() }
+    }
+
+    /// The position of the JSON value at `pointer`.
+    pub(crate) fn span(&self, body: &[u8], pointer: &Pointer) -> Result<Option<Span>, JsonError> {
+        let outline = self.outline.get_or_init(|| Outline::of(body).map(Box::new));
+        outline.as_ref().ok_or(JsonError::NotJson)?.find(body, pointer)
+    }
+
+    pub(crate) fn message(
+        &self,
+        unwrap: impl FnOnce() -> Option<Arc<Request>>,
+    ) -> Option<&Arc<Request>> {
+        self.message.get_or_init(unwrap).as_ref()
+    }
+
     pub(crate) fn sha256(&self, body: &[u8]) -> &[u8; 32] {
         self.sha256.get_or_init(|| Sha256::digest(body).into())
     }
@@ -108,7 +141,7 @@ impl Request {
             body: self.body.clone(),
             packed: self.packed.clone(),
             trace_id: self.trace_id,
-            cache: BodyCache::default(),
+            cache: BodyCache::of(self.cache.content),
         }
     }
 

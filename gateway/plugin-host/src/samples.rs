@@ -4,6 +4,7 @@
 //! the first call, invalid output, or two instances that disagree.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
@@ -12,6 +13,7 @@ use oncegate_core::{Fence, Key, Operation};
 
 use crate::error::{DeriveError, LoadError};
 use crate::probing::Question;
+use crate::protocol::GatewayRefusal;
 use crate::request::{Answer, Request};
 
 /// Checks that two results are equal. A plugin may return an error for a sample, but must not trap,
@@ -39,6 +41,17 @@ pub(crate) fn question() -> Question {
         key: Key::parse("8e03978e-40d5-43dd-bc93-6894a57f9324").expect("a key"),
         scope: Some("sample-principal".into()),
         fence: Fence(1),
+    }
+}
+
+pub(crate) fn refusal() -> GatewayRefusal {
+    GatewayRefusal {
+        status: 409,
+        code: "in-progress".into(),
+        title: "Request in progress".into(),
+        detail: "A request with this key is still running.".into(),
+        retry: "same-key".into(),
+        retry_after: Some(Duration::from_secs(1)),
     }
 }
 

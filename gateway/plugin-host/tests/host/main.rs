@@ -6,6 +6,7 @@ mod compile_cache;
 mod fuzz_guests;
 mod hostile;
 mod hostile_modules;
+mod protocol;
 mod reuse;
 mod settle_and_probe;
 mod snapshot;

@@ -1,0 +1,154 @@
+//! The calls of a protocol plugin: `interpret`, `refuse`, `remember` and `adapt`.
+//!
+//! A stream causes one call for each event, so these calls reuse instances as `derive` does. Without
+//! the export, each returns its neutral result, and is not counted.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use wasmtime::component::{ComponentNamedList, Lift, Lower};
+
+use super::Plugin;
+use crate::bindings::oncegate::plugin::protocol_types as wire;
+use crate::decision::check_size;
+use crate::edits::{self, Adapted};
+use crate::error::{DeriveError, LoadError};
+use crate::protocol::{
+    GatewayRefusal, Interpretation, ProtocolExports, REMEMBERED_BYTES_MAX, Replay, WrittenRefusal,
+};
+use crate::request::{Answer, Request};
+use crate::samples::{self, check_agreement};
+
+impl Plugin {
+    /// Which exports of the world `protocol` it has.
+    pub fn protocol_exports(&self) -> ProtocolExports {
+        self.compiled.protocol
+    }
+
+    /// What one message of the upstream means; `None` if it says nothing.
+    ///
+    /// # Errors
+    /// The plugin gave no valid result. The outcome is unknown then.
+    pub async fn interpret(
+        &self,
+        request: &Arc<Request>,
+        answer: &Arc<Answer>,
+    ) -> Result<Option<Interpretation>, DeriveError> {
+        if !self.protocol_exports().interpret {
+            return Ok(None);
+        }
+        let accept = |output: Option<wire::Interpretation>| {
+            let bytes_max = self.runtime.limits.output_bytes;
+            output.map(|output| Interpretation::accept(output, bytes_max)).transpose()
+        };
+        self.call_protocol("interpret", (), request, Some(answer), accept).await
+    }
+
+    /// A refusal in the client's protocol; `None` leaves it to the route.
+    ///
+    /// # Errors
+    /// The plugin gave no valid result.
+    pub async fn refuse(
+        &self,
+        request: &Arc<Request>,
+        why: &GatewayRefusal,
+    ) -> Result<Option<http::Response<Bytes>>, DeriveError> {
+        Ok(self.write_refusal(request, why).await?.map(WrittenRefusal::into_response))
+    }
+
+    /// What [`Plugin::adapt`] will need of this request. It must not be logged.
+    ///
+    /// # Errors
+    /// The plugin gave no valid result.
+    pub async fn remember(&self, request: &Arc<Request>) -> Result<Vec<u8>, DeriveError> {
+        if !self.protocol_exports().remember {
+            return Ok(Vec::new());
+        }
+        let accept = |bytes: Vec<u8>| check_size(bytes.len(), REMEMBERED_BYTES_MAX).map(|()| bytes);
+        self.call_protocol("remember", (), request, None, accept).await
+    }
+
+    /// Fits one message of a replay to the retry `request`.
+    ///
+    /// # Errors
+    /// The plugin gave no valid result. The message must not be sent then.
+    pub async fn adapt(
+        &self,
+        request: &Arc<Request>,
+        answer: &Arc<Answer>,
+        about: &Replay,
+    ) -> Result<Adapted, DeriveError> {
+        if !self.protocol_exports().adapt {
+            return Ok(Adapted::default());
+        }
+        let accept = |output: Vec<wire::Edit>| edits::apply(output, answer);
+        let about = wire::Replay::from(about);
+        self.call_protocol("adapt", (about,), request, Some(answer), accept).await
+    }
+
+    async fn write_refusal(
+        &self,
+        request: &Arc<Request>,
+        why: &GatewayRefusal,
+    ) -> Result<Option<WrittenRefusal>, DeriveError> {
+        if !self.protocol_exports().refuse {
+            return Ok(None);
+        }
+        let accept =
+            |output: Option<wire::Response>| output.map(WrittenRefusal::accept).transpose();
+        let why = wire::GatewayRefusal::from(why);
+        self.call_protocol("refuse", (why,), request, None, accept).await
+    }
+
+    /// Calls an export, validates its output with `accept`, and counts the call.
+    async fn call_protocol<P, R, T>(
+        &self,
+        export: &str,
+        params: P,
+        request: &Arc<Request>,
+        answer: Option<&Arc<Answer>>,
+        accept: impl FnOnce(R) -> Result<T, DeriveError>,
+    ) -> Result<T, DeriveError>
+    where
+        P: ComponentNamedList + Lower + Send + Sync + 'static,
+        R: Lift + Send + Sync + 'static,
+        (Result<R, String>,): ComponentNamedList + Lift,
+    {
+        let call = async {
+            let (mut instance, calls_left) = self.instance(request.principal.as_deref()).await?;
+            instance.bind_protocol(request.clone(), self.manifest.needs, answer.cloned());
+            // An error or a cancellation drops the instance here.
+            let output = accept(instance.call(export, params).await?)?;
+            self.keep_for_reuse(instance, calls_left, request.principal.clone());
+            Ok(output)
+        };
+        // Boxed, to keep the futures of routes without a protocol plugin small.
+        let result = Box::pin(call).await;
+        self.tracker.count(request, answer, &result);
+        result
+    }
+
+    /// Calls each export with the samples, and compares the results with those of `checker`.
+    pub(super) async fn run_protocol_samples(&self, checker: &Self) -> Result<(), LoadError> {
+        let (request, why) = (&samples::plain(), &samples::refusal());
+        let first = self.write_refusal(request, why).await;
+        check_agreement("a refusal", first, checker.write_refusal(request, why).await)?;
+
+        let first = self.remember(request).await;
+        let remembered = first.clone().unwrap_or_default().into();
+        check_agreement("a request to remember", first, checker.remember(request).await)?;
+
+        let replay = &Replay { remembered, is_live: false };
+        for (name, answer) in &samples::answers() {
+            let first = self.interpret(request, answer).await;
+            check_agreement(name, first, checker.interpret(request, answer).await)?;
+            // Only a buffered answer is replayed.
+            if answer.body.is_some() {
+                let first = self.adapt(request, answer, replay).await;
+                let second = checker.adapt(request, answer, replay).await;
+                check_agreement(&format!("the replay of {name}"), first, second)?;
+            }
+        }
+        Ok(())
+    }
+}
