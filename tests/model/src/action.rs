@@ -46,6 +46,68 @@ pub enum Action {
     Decides,
     /// A copy of the resolution reaches the store.
     ResolutionArrives,
+    /// A step of the stream that the attempt produces or reads.
+    Stream(usize, StreamAction),
+}
+
+/// One step of a stream. `from` is the index of the attempt that produces it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StreamAction {
+    /// The head of the upstream's answer reaches the gateway and its client.
+    Begins,
+    /// The next piece reaches the gateway.
+    Continues,
+    /// The stream's end reaches the gateway, which holds it and sends finish.
+    Ends,
+    /// The same, for a stream that is too large to store.
+    EndsTooLarge,
+    /// The upstream breaks the stream off.
+    Breaks,
+    /// The client has left, and the gateway cancels the operation: by policy, or at a limit.
+    Cancels,
+    /// The client leaves, or its gateway breaks its stream off after a timeout.
+    Leaves,
+    /// An attempt that found the key busy gets the head of a stream.
+    Joins {
+        /// The producer.
+        from: usize,
+    },
+    /// A piece reaches the client.
+    GetsPiece {
+        /// The producer.
+        from: usize,
+        /// The number of the piece, from 0.
+        piece: u8,
+    },
+    /// The end reaches the client.
+    GetsEnd {
+        /// The producer.
+        from: usize,
+    },
+    /// A joiner takes the rest of its stream from the record.
+    ReadsRecord,
+}
+
+impl StreamAction {
+    fn describe(self, who: char, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Begins => write!(f, "{who} gets the head of a stream and passes it on"),
+            Self::Continues => write!(f, "{who} gets a piece from the upstream"),
+            Self::Ends => write!(f, "{who} gets the end of its stream"),
+            Self::EndsTooLarge => write!(f, "{who} gets the end of a stream that cannot be kept"),
+            Self::Breaks => write!(f, "the upstream breaks {who}'s stream off"),
+            Self::Cancels => write!(f, "{who} cancels its stream"),
+            Self::Leaves => write!(f, "{who}'s client leaves or is cut off"),
+            Self::Joins { from } => write!(f, "{who} joins {}'s stream", name(from)),
+            Self::GetsPiece { from, piece } => {
+                write!(f, "{who}'s client gets piece {} of {}'s stream", piece + 1, name(from))
+            }
+            Self::GetsEnd { from } => {
+                write!(f, "{who}'s client gets the end of {}'s stream", name(from))
+            }
+            Self::ReadsRecord => write!(f, "{who} takes the rest of its stream from the record"),
+        }
+    }
 }
 
 /// The kind of a late command.
@@ -157,6 +219,7 @@ impl fmt::Display for ActionDisplay<'_> {
                 write!(f, "the operator finds out what happened and sends a resolution")
             }
             Action::ResolutionArrives => write!(f, "a copy of the resolution reaches the store"),
+            Action::Stream(n, action) => action.describe(name(*n), f),
         }
     }
 }

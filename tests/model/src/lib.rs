@@ -18,4 +18,5 @@ pub mod report;
 pub mod search;
 pub mod setup;
 mod store;
+mod stream;
 pub mod world;

@@ -16,6 +16,7 @@ use crate::store::{
     RETENTION, StoreResult, TICK, answer_by, claim, executor_of, fingerprint, moment, serve, small,
     token,
 };
+use crate::stream;
 use crate::world::{
     ATTEMPTS, Attempt, AttemptId, ExecutionEnd, Late, ModelRecord, Operator, RecordState, Request,
     Stage, StoreReply, World,
@@ -45,6 +46,9 @@ impl Model {
     pub fn actions(&self, world: &World, actions: &mut Vec<Action>) {
         for (n, attempt) in world.attempts.iter().enumerate() {
             self.actions_of(n, attempt, world.resends_left != Some(0), actions);
+            if self.setup.streams {
+                stream::actions(&self.setup, self.mutant, world, n, actions);
+            }
         }
         match world.operator {
             Operator::Away => {}
@@ -66,7 +70,7 @@ impl Model {
         let unheard = attempt.heard == StoreReply::NotYet;
         let calling = attempt.stage == Stage::Calling;
         let under_way = attempt.request == Request::UnderWay;
-        let executed = attempt.request == Request::Executed;
+        let answers_whole = calling && attempt.request == Request::Executed && !self.setup.streams;
         may(attempt.stage == Stage::Idle, Action::Begins(n));
         may(waits && unheard, Action::Arrives(n));
         may(waits && !unheard, Action::Hears(n));
@@ -83,10 +87,10 @@ impl Model {
         may(attempt.stage == Stage::Granted && self.may_send(attempt), Action::Sends(n));
         may(attempt.stage == Stage::Granted, Action::GivesBack(n));
         may(under_way, Action::Executes(n));
-        may(calling && executed, Action::Answered(n));
-        may(calling && executed && self.setup.tombstones, Action::AnsweredTooLarge(n));
+        may(answers_whole, Action::Answered(n));
+        may(answers_whole && self.setup.tombstones, Action::AnsweredTooLarge(n));
         may(calling && under_way, Action::Refused(n));
-        may(calling, Action::CallLost(n));
+        may(calling && attempt.output.is_none(), Action::CallLost(n));
         // A request that never arrives models a loss. An explicit loss matters only to an operator,
         // who must know that nothing can still arrive.
         may(under_way && self.setup.operator, Action::RequestLost(n));
@@ -160,6 +164,7 @@ impl Model {
                 }
             }
             Action::ResolutionArrives => self.resolution_arrives(world)?,
+            Action::Stream(n, action) => stream::act(self.mutant, world, n, action)?,
         }
         Ok(())
     }
@@ -348,8 +353,9 @@ impl Model {
                 }
             }
             Stage::Finishing => {
-                self.finish_arrives(world, n)?;
+                let is_stored = self.finish_arrives(world, n)?;
                 let attempt = &mut world.attempts[n];
+                stream::hears_of_ending(self.mutant, attempt, is_stored);
                 let hold = self.setup.on_unknown == OnUnknown::Hold;
                 attempt.shown |= hold && attempt.ended == ExecutionEnd::Completed;
                 attempt.stage = Stage::Over;
@@ -373,11 +379,11 @@ impl Model {
     }
 
     /// Whether the time of the reply matters. A late reply is equivalent to a slow gateway, unless
-    /// the gateway checks its clock, or waits and retries.
+    /// the gateway checks its clock, or waits and retries or joins.
     fn answer_may_wait(&self, attempt: &Attempt) -> bool {
         match attempt.heard {
             StoreReply::Proceed(_) => self.setup.clocks == Clocks::Together,
-            StoreReply::Busy => attempt.resends_left > 0,
+            StoreReply::Busy => attempt.resends_left > 0 || self.setup.streams,
             StoreReply::NotYet | StoreReply::ActionDisplay | StoreReply::Go | StoreReply::Lost => {
                 false
             }
@@ -389,7 +395,7 @@ impl Model {
         match kind {
             LateKind::Reserve => self.reserve_arrives(world, n).map(drop),
             LateKind::Dispatch => self.dispatch_arrives(world, n).map(drop),
-            LateKind::Finish => self.finish_arrives(world, n),
+            LateKind::Finish => self.finish_arrives(world, n).map(drop),
             LateKind::Release => self.release_arrives(world, n),
             LateKind::Renew => self.renew_arrives(world, n),
             LateKind::Reassert => self.reassert_arrives(world, n),
@@ -434,7 +440,8 @@ impl Model {
         self.deliver(world, &Event::Dispatch(event))
     }
 
-    fn finish_arrives(&self, world: &mut World, n: usize) -> Result<(), Violation> {
+    /// Returns whether the ending is stored.
+    fn finish_arrives(&self, world: &mut World, n: usize) -> Result<bool, Violation> {
         let attempt = world.attempts[n];
         let before = world.record;
         let event = Event::Finish(Finish {
@@ -453,7 +460,7 @@ impl Model {
         if stale && before != world.record {
             return Err("a stale owner changed the record of a newer one".to_owned());
         }
-        Ok(())
+        Ok(!superseded)
     }
 
     fn release_arrives(&self, world: &mut World, n: usize) -> Result<(), Violation> {
@@ -563,6 +570,11 @@ impl Model {
             }
             ReserveVerdict::Replay { .. } | ReserveVerdict::NotKept { .. } if !executed => {
                 Err("a key that was never executed is finished".to_owned())
+            }
+            ReserveVerdict::Replay { .. } | ReserveVerdict::NotKept { .. }
+                if stream::is_record_of_cut_stream(world) =>
+            {
+                Err("a stream that broke or was cancelled is on record as executed".to_owned())
             }
             ReserveVerdict::Proceed { .. }
             | ReserveVerdict::Unknown { .. }
@@ -687,19 +699,6 @@ impl Stage {
 }
 
 impl Attempt {
-    /// Sends the command of this stage.
-    fn commands(&mut self, stage: Stage) {
-        self.stage = stage;
-        self.heard = StoreReply::NotYet;
-        self.lease_left = 0;
-    }
-
-    fn ends(&mut self, ended: ExecutionEnd) {
-        self.ended = ended;
-        self.request = Request::None;
-        self.commands(Stage::Finishing);
-    }
-
     /// Stops waiting for the current command: if it has not reached the store, it still may.
     fn leave_command_behind(&mut self) {
         if self.heard != StoreReply::NotYet {

@@ -1,7 +1,10 @@
 //! Seeded bugs. Each must be found by its visible harm. So the checks on each store step are off
 //! for a mutant, and only what clients, the upstream and an idle key show counts.
 
-use crate::setup::{HOLD_ONE, HOLD_OTHER, HOLD_RENEWED, HOLD_TWO, OPERATOR_ONE, RETRY_ONE, Setup};
+use crate::setup::{
+    HOLD_ONE, HOLD_OTHER, HOLD_RENEWED, HOLD_STREAMS, HOLD_TWO, OPERATOR_ONE, RETRY_ONE,
+    RETRY_STREAMS, Setup,
+};
 
 /// A mistake, in the store or in the gateway.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,10 +68,38 @@ pub enum Mutant {
     LostIsNotGivenBack,
     /// Gateway: responds before the response is stored.
     ShowsBeforeRecord,
+    /// Stream: sends the end before the record is stored.
+    EndBeforeRecord,
+    /// Stream: sends the end although the store refused the ending.
+    EndAlthoughSuperseded,
+    /// Stream: stores what it has of a broken stream as the answer.
+    BrokenIsCompleted,
+    /// Stream: releases the key of a broken stream.
+    BrokenIsReleased,
+    /// Stream: calls the upstream again after a stream broke.
+    BrokenIsCalledAgain,
+    /// Stream: stores a tombstone for a cancelled stream.
+    CancelledIsExecuted,
+    /// Stream: releases the key of a cancelled stream.
+    CancelledIsReleased,
+    /// Joiner: ends its client's stream normally when nothing more comes.
+    SilenceIsTheEnd,
+    /// Joiner: passes on a piece although an earlier one was lost.
+    JoinerIgnoresGap,
+    /// Joiner: passes on a duplicate.
+    JoinerRepeatsPiece,
+    /// Joiner: passes on the end although the last piece was lost.
+    JoinerEndsAfterGap,
+    /// Joiner: takes the pieces of any execution of its key.
+    JoinerMixesStreams,
+    /// Joiner: continues from a completed record without comparing the fence.
+    FallbackWithoutFence,
+    /// Joiner: takes a tombstone for the rest of its stream.
+    FallbackToTombstone,
 }
 
 /// A mutant, its name, and where it is looked for.
-pub const MUTANTS: [(Mutant, &str, Setup); 29] = [
+pub const MUTANTS: [(Mutant, &str, Setup); 43] = [
     (Mutant::RecordVanishesWithLease, "a record vanishes with its lease", HOLD_ONE),
     (Mutant::SentIsTakenOver, "a dispatched record is taken over after its lease", HOLD_ONE),
     (Mutant::UnknownCountsAsFree, "unknown counts as free", HOLD_ONE),
@@ -98,6 +129,24 @@ pub const MUTANTS: [(Mutant, &str, Setup); 29] = [
     (Mutant::ReleaseForgetsLostCopy, "release forgets a lost reserve", HOLD_RENEWED),
     (Mutant::LostIsNotGivenBack, "two-phase, what is lost is not given back", HOLD_TWO),
     (Mutant::ShowsBeforeRecord, "the answer is shown before it is on record", HOLD_ONE),
+    (Mutant::EndBeforeRecord, "a stream's end is sent before it is on record", HOLD_STREAMS),
+    (Mutant::EndAlthoughSuperseded, "the end of a superseded stream is sent", RETRY_STREAMS),
+    (Mutant::BrokenIsCompleted, "a broken stream is stored as complete", HOLD_STREAMS),
+    (Mutant::BrokenIsReleased, "a broken stream is released", HOLD_STREAMS),
+    (Mutant::BrokenIsCalledAgain, "a broken stream is requested again", HOLD_STREAMS),
+    (Mutant::CancelledIsExecuted, "a cancelled stream counts as executed", HOLD_STREAMS),
+    (Mutant::CancelledIsReleased, "a cancelled stream is released", HOLD_STREAMS),
+    (Mutant::SilenceIsTheEnd, "silence counts as a stream's end", HOLD_STREAMS),
+    (Mutant::JoinerIgnoresGap, "a joiner does not notice a lost piece", HOLD_STREAMS),
+    (Mutant::JoinerRepeatsPiece, "a joiner does not notice a duplicate", HOLD_STREAMS),
+    (Mutant::JoinerEndsAfterGap, "a joiner does not notice a lost last piece", HOLD_STREAMS),
+    (Mutant::JoinerMixesStreams, "a joiner takes pieces of any execution", RETRY_STREAMS),
+    (
+        Mutant::FallbackWithoutFence,
+        "a joiner continues from the record of any execution",
+        RETRY_STREAMS,
+    ),
+    (Mutant::FallbackToTombstone, "a joiner continues from a tombstone", HOLD_STREAMS),
 ];
 
 /// Room for one more re-send than [`RETRY_ONE`].

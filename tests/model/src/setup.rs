@@ -31,6 +31,8 @@ pub struct Setup {
     pub operator: bool,
     /// The upstream's answer may be one that cannot be kept.
     pub tombstones: bool,
+    /// The upstream's answers are streams, and an attempt that finds the key busy may join one.
+    pub streams: bool,
     /// How often each attempt may send a command again.
     pub resends: u8,
     /// How often all attempts together may, where that is bounded as well.
@@ -47,6 +49,7 @@ const HOLD: Setup = Setup {
     other: false,
     operator: false,
     tombstones: false,
+    streams: false,
     resends: 1,
     resends_in_all: None,
     renewals: 1,
@@ -88,9 +91,20 @@ pub const OPERATOR_TWO: Setup = Setup {
     renewals: 0,
     ..OPERATOR_ONE
 };
+/// Streams on a hold route, also slow ones and those that cannot be kept.
+pub const HOLD_STREAMS: Setup = Setup {
+    name: "hold, streams",
+    streams: true,
+    tombstones: true,
+    resends_in_all: Some(1),
+    ..HOLD
+};
+/// Streams on a retry route, where one key can have several executions.
+pub const RETRY_STREAMS: Setup =
+    Setup { name: "retry, streams", streams: true, resends: 0, ..RETRY_ONE };
 
 /// Every configuration.
-pub const SETUPS: [Setup; 8] = [
+pub const SETUPS: [Setup; 10] = [
     HOLD_ONE,
     HOLD_RENEWED,
     HOLD_TWO,
@@ -99,6 +113,8 @@ pub const SETUPS: [Setup; 8] = [
     RETRY_TWO,
     OPERATOR_ONE,
     OPERATOR_TWO,
+    HOLD_STREAMS,
+    RETRY_STREAMS,
 ];
 
 impl Setup {

@@ -144,6 +144,39 @@ pub struct Late {
     pub renew: u8,
 }
 
+/// What a gateway has received of its upstream's stream, and sent towards the readers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct Output {
+    /// The fence of the execution.
+    pub fence: u16,
+    /// The number of pieces so far.
+    pub pieces: u8,
+    /// Whether and how it has ended.
+    pub progress: Progress,
+}
+
+/// The state of an [`Output`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub enum Progress {
+    /// More may come.
+    Running,
+    /// It broke or was cancelled.
+    Cut,
+    /// It is whole, and the gateway holds its end back.
+    EndHeld,
+    /// Its end is on its way to the readers.
+    EndSent,
+}
+
+/// What a client has seen of a stream that it still reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct Reader {
+    /// The fence of the execution whose head it got.
+    pub fence: u16,
+    /// The number of pieces.
+    pub pieces: u8,
+}
+
 /// One client's request at one gateway.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Attempt {
@@ -177,6 +210,10 @@ pub struct Attempt {
     pub executed: bool,
     /// Its client was shown the upstream's answer.
     pub shown: bool,
+    /// The stream of its execution.
+    pub output: Option<Output>,
+    /// The stream that its client reads: its own, or one that it joined.
+    pub reader: Option<Reader>,
 }
 
 /// An operator who settles the key once, and whose command may arrive twice.
@@ -224,7 +261,7 @@ impl World {
     }
 
     fn rank_fences(&mut self) {
-        let mut known = [0; ATTEMPTS * 2 + 4];
+        let mut known = [0; ATTEMPTS * 4 + 4];
         let mut count = 0;
         self.each_fence(|fence| {
             known[count] = *fence;
@@ -252,6 +289,12 @@ impl World {
             visit(&mut attempt.fence);
             if let StoreReply::Proceed(fence) = &mut attempt.heard {
                 visit(fence);
+            }
+            if let Some(output) = &mut attempt.output {
+                visit(&mut output.fence);
+            }
+            if let Some(reader) = &mut attempt.reader {
+                visit(&mut reader.fence);
             }
         }
         if let Operator::Decided { fence, .. } = &mut self.operator {
@@ -295,6 +338,20 @@ impl World {
 }
 
 impl Attempt {
+    /// Sends the command of this stage.
+    pub(crate) fn commands(&mut self, stage: Stage) {
+        self.stage = stage;
+        self.heard = StoreReply::NotYet;
+        self.lease_left = 0;
+    }
+
+    /// Sends finish with this ending.
+    pub(crate) fn ends(&mut self, ended: ExecutionEnd) {
+        self.ended = ended;
+        self.request = Request::None;
+        self.commands(Stage::Finishing);
+    }
+
     fn forget_unused(&mut self, owns: bool) {
         if self.renewals_left + self.late.renew + self.late.reassert == 0 {
             self.call_left = 0;
@@ -309,6 +366,8 @@ impl Attempt {
             background: self.background,
             executed: self.executed,
             shown: self.shown,
+            output: self.output,
+            reader: self.reader,
             request: if self.request == Request::UnderWay { self.request } else { Request::None },
             ..Self::default()
         };
