@@ -31,6 +31,7 @@
 //!   [`FileDocument`], [`SECTIONS`], `Settings` and `validate/settings.rs`.
 
 pub(crate) mod auth;
+pub(crate) mod contract;
 pub(crate) mod plugin;
 pub(crate) mod probe;
 pub(crate) mod route;

@@ -17,6 +17,7 @@
 pub mod address;
 mod admin_api;
 pub mod auth;
+mod contract;
 mod deprecated;
 mod document;
 mod edition;
@@ -54,6 +55,7 @@ pub use oncegate_core::{OnUnknown, Operation};
 
 pub use admin_api::{AdminApi, admin_api};
 pub use auth::{AuthMethod, Authenticator};
+pub use contract::{Contract, ROUTE_REFUSALS, RefusalRule, UNROUTED_REFUSALS};
 pub use document::{reference, schema};
 pub use edition::{Edition, EditionDefault, Editions};
 pub use exceptions::Exception;

@@ -12,6 +12,7 @@ use oncegate_config::error::Warning;
 use oncegate_core::Operation;
 
 use crate::auth::{AuthMethod, Authenticator, JwtKeys};
+use crate::contract::Contract;
 use crate::edition::Editions;
 pub use crate::guard::{Guard, InFlight, MissingKey, Mode, OnPluginError, OnStoreError};
 pub use crate::json::JsonPointer;
@@ -104,8 +105,11 @@ pub struct Route {
     pub guard: Option<Guard>,
     /// How long the gateway waits for the upstream's response.
     pub upstream_timeout: Duration,
-    /// The format of the gateway's own error responses. With `None`, `problems.form` applies.
+    /// The format of the gateway's own error responses: the route's own, or that of its contract's
+    /// preset. With `None`, `problems.form` applies.
     pub problem_form: Option<ProblemForm>,
+    /// The published contract that refusals and headers follow.
+    pub contract: Option<Contract>,
 }
 
 impl Route {

@@ -1,8 +1,11 @@
 //! The format of the gateway's own error responses: problem details, an `error` member, or a
 //! template.
 //!
-//! A template is JSON with placeholders. Outside of quotes a placeholder becomes a JSON value, and
-//! inside them it becomes text. Values are always escaped, because some come from clients.
+//! A template is JSON or XML with placeholders. Outside of quotes a placeholder in JSON becomes a
+//! JSON value, and elsewhere it becomes text. Values are always escaped, because some come from
+//! clients.
+
+mod xml;
 
 use figment::value::Value;
 use http::HeaderValue;
@@ -28,7 +31,7 @@ pub enum ProblemForm {
     Template(ProblemTemplate),
 }
 
-/// A JSON template with its media type.
+/// A template with its media type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProblemTemplate {
     /// The `Content-Type`.
@@ -68,9 +71,19 @@ enum BodyPiece {
     Part { part: ProblemPart, is_quoted: bool },
 }
 
+/// The language of a template, which its media type names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Syntax {
+    Json,
+    Xml,
+}
+
 /// The body of a [`ProblemTemplate`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct BodyTemplate(Vec<BodyPiece>);
+struct BodyTemplate {
+    syntax: Syntax,
+    pieces: Vec<BodyPiece>,
+}
 
 impl ProblemTemplate {
     /// Renders the body. `value` supplies the value of each placeholder.
@@ -80,13 +93,18 @@ impl ProblemTemplate {
 }
 
 impl BodyTemplate {
-    /// Parses a template, and checks that it renders as JSON. The error is a message for the
+    /// Parses a template, and checks that it renders in its syntax. The error is a message for the
     /// operator.
-    fn parse(text: &str) -> Result<Self, String> {
-        if text.len() > TEMPLATE_BYTES_MAX {
-            return Err("must have at most 4KiB".to_owned());
+    fn parse(text: &str, syntax: Syntax) -> Result<Self, String> {
+        let template = Self { syntax, pieces: pieces(text, syntax)? };
+        if syntax == Syntax::Xml {
+            return match xml::check(&template.render(|_| json!(xml::SAMPLE))) {
+                Ok(()) => Ok(template),
+                Err(error) => {
+                    Err(format!("must be XML, with placeholders only in text and values: {error}"))
+                }
+            };
         }
-        let template = Self(pieces(text)?);
         let is_number = |part| part == ProblemPart::Status;
         let sample =
             template.render(|part| if is_number(part) { json!(409) } else { json!("text") });
@@ -98,9 +116,14 @@ impl BodyTemplate {
 
     fn render(&self, value: impl Fn(ProblemPart) -> serde_json::Value) -> String {
         let mut body = String::new();
-        for piece in &self.0 {
+        for piece in &self.pieces {
             match piece {
                 BodyPiece::Text(text) => body.push_str(text),
+                BodyPiece::Part { part, .. } if self.syntax == Syntax::Xml => {
+                    let value = value(*part);
+                    let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+                    xml::escape(&text, &mut body);
+                }
                 BodyPiece::Part { part, is_quoted } => {
                     let value = value(*part).to_string();
                     let within = value.strip_prefix('"').and_then(|text| text.strip_suffix('"'));
@@ -113,7 +136,10 @@ impl BodyTemplate {
 }
 
 /// Splits a template into text and placeholders.
-fn pieces(text: &str) -> Result<Vec<BodyPiece>, String> {
+fn pieces(text: &str, syntax: Syntax) -> Result<Vec<BodyPiece>, String> {
+    if text.len() > TEMPLATE_BYTES_MAX {
+        return Err("must have at most 4KiB".to_owned());
+    }
     let mut pieces = Vec::new();
     let (mut is_quoted, mut start, mut at) = (false, 0, 0);
     while let Some(byte) = text.as_bytes().get(at) {
@@ -126,7 +152,7 @@ fn pieces(text: &str) -> Result<Vec<BodyPiece>, String> {
         }
         is_quoted ^= *byte == b'"';
         // Skip an escaped character: `\"` does not end a string.
-        at += if *byte == b'\\' { 2 } else { 1 };
+        at += if *byte == b'\\' && syntax == Syntax::Json { 2 } else { 1 };
     }
     pieces.push(BodyPiece::Text(text[start..].to_owned()));
     Ok(pieces)
@@ -152,13 +178,14 @@ fn part(name: &str) -> Result<ProblemPart, String> {
 table! {
     /// `{ template = … }` as the form of problems
     ProblemTemplateDocument {
-        /// The body: JSON with the placeholders `{type}`, `{title}`, `{detail}`, `{status}`, `{code}` and
-        /// `{retry}`. In quotes they are text, outside of quotes JSON values.
-        "template" => template: BodyTemplate {
+        /// The body: JSON or XML with the placeholders `{type}`, `{title}`, `{detail}`, `{status}`, `{code}`
+        /// and `{retry}`. They become escaped text; in JSON outside of quotes, JSON values.
+        "template" => template: String {
             required "";
             example "{\"errors\": [{\"message\": \"{title}. {detail}\", \"code\": {code}}]}";
         },
-        /// The `Content-Type` of the answer: a media type for JSON.
+        /// The `Content-Type` of the answer: a media type for JSON or XML. It decides the syntax of
+        /// the template.
         "media_type" => media_type: MediaType { default "application/json"; },
     }
 }
@@ -170,7 +197,14 @@ impl Read for ProblemForm {
             return choice(node, &choices, " or { template = \"…\" }");
         }
         let document = ProblemTemplateDocument::read(node)?;
-        let (body, MediaType(media_type)) = (document.template.value()?, document.media_type.value);
+        let (text, is_known) = (document.template.given()?, document.media_type.is_valid());
+        let MediaType(media_type, syntax) = document.media_type.value;
+        // Without a valid media type, only the placeholders can be checked.
+        let parsed = match is_known {
+            true => BodyTemplate::parse(&text.value, syntax).map(Some),
+            false => pieces(&text.value, syntax).map(|_| None),
+        };
+        let body = parsed.map_err(|rule| node.report.problem(&text.place, rule)).ok()??;
         Some(Self::Template(ProblemTemplate { media_type, body }))
     }
 
@@ -179,36 +213,34 @@ impl Read for ProblemForm {
     }
 }
 
-impl Read for BodyTemplate {
-    fn read(node: &Node<'_>) -> Option<Self> {
-        parsed(node, "JSON as text", Self::parse)
-    }
-
-    fn form() -> Form {
-        Form::new("text", json!({ "type": "string" })).plural("texts")
-    }
-}
-
-/// A JSON media type. Others are refused, so that a browser cannot render client text as a page.
+/// A media type for JSON or XML. Others are refused, also XHTML and SVG, so that a browser cannot
+/// render client text as a page.
 #[derive(Clone, Debug)]
-pub(crate) struct MediaType(HeaderValue);
+pub(crate) struct MediaType(HeaderValue, Syntax);
 
 impl Read for MediaType {
     fn read(node: &Node<'_>) -> Option<Self> {
-        const EXPECTED: &str = "a media type for JSON, such as \"application/json\"";
+        const EXPECTED: &str = "a media type for JSON or XML, such as \"application/json\"";
         parsed(node, EXPECTED, |text| {
             let (kind, subtype) = text.split_once('/').unwrap_or_default();
             let is_token = |text: &str| !text.is_empty() && text.bytes().all(is_token_byte);
-            let is_json = subtype == "json" || subtype.ends_with("+json");
-            match HeaderValue::from_str(text) {
-                Ok(value) if is_json && is_token(kind) && is_token(subtype) => Ok(Self(value)),
-                Ok(_) | Err(_) => Err(format!("must be {EXPECTED}, not {text:?}")),
+            let is_page = ["xhtml+xml", "svg+xml"].contains(&&*subtype.to_ascii_lowercase());
+            let syntax = match subtype.rsplit('+').next() {
+                Some("json") => Some(Syntax::Json),
+                Some("xml") if !is_page => Some(Syntax::Xml),
+                Some(_) | None => None,
+            };
+            match HeaderValue::from_str(text).ok().zip(syntax) {
+                Some((value, syntax)) if is_token(kind) && is_token(subtype) => {
+                    Ok(Self(value, syntax))
+                }
+                Some(_) | None => Err(format!("must be {EXPECTED}, not {text:?}")),
             }
         })
     }
 
     fn form() -> Form {
-        Form::text("media type", r"^[^/\s]+/([^/\s]*\+)?json$")
+        Form::text("media type", r"^[^/\s]+/([^/\s]*\+)?(json|xml)$")
     }
 }
 
@@ -219,7 +251,7 @@ mod tests {
     fn render(template: &str, text: &str) -> Result<serde_json::Value, String> {
         let is_number = |part| part == ProblemPart::Status;
         let value = |part| if is_number(part) { json!(422) } else { json!(text) };
-        let body = BodyTemplate::parse(template)?.render(value);
+        let body = BodyTemplate::parse(template, Syntax::Json)?.render(value);
         Ok(serde_json::from_str(&body).unwrap_or_else(|error| panic!("{body}: {error}")))
     }
 
@@ -235,6 +267,17 @@ mod tests {
             (r#"{ {code} : [{detail}, {type}] }"#, json!({ nasty: [nasty, nasty] })),
         ] {
             assert_eq!(render(template, nasty), Ok(expected), "{template}");
+        }
+    }
+
+    #[test]
+    fn an_xml_template_has_escaped_placeholders_in_text_and_values_only() {
+        let parse = |template| BodyTemplate::parse(template, Syntax::Xml);
+        let template = parse(r#"<e s="{status}">\{title}</e>"#).expect("XML");
+        let value = |part| if part == ProblemPart::Status { json!(422) } else { json!("</e>&") };
+        assert_eq!(template.render(value), r#"<e s="422">\&lt;/e&gt;&amp;</e>"#);
+        for bad in ["<{code}/>", "<e {code}='1'/>", "<e a={code}/>", "<e>&{code};</e>", "{code}"] {
+            assert!(parse(bad).expect_err(bad).starts_with("must be XML"), "{bad}");
         }
     }
 

@@ -18,6 +18,7 @@ use crate::settings::Secrets;
 use crate::upstream::Upstream;
 
 mod auth;
+mod contract;
 mod cross_route;
 mod fingerprint;
 mod guard;

@@ -16,6 +16,7 @@ mod authenticate;
 mod body;
 mod completion;
 mod context;
+mod contract;
 mod cors;
 mod derive;
 mod forward;
@@ -53,6 +54,7 @@ use oncegate_core::UnknownReason;
 
 pub(crate) use self::body::view_of;
 use self::completion::CompletionGuard;
+use self::contract::ContractRequest;
 use self::cors::CorsRequest;
 pub(crate) use self::identity::{
     Compat, Derivation, DerivationSettings, NoKey, PluginCall, PluginOutput, derivation_of,
@@ -74,7 +76,8 @@ pub(crate) async fn exchange(gateway: Arc<Gateway>, request: Request<Body>) -> R
     let completion = CompletionGuard::new(gateway, &request);
     let gateway = &completion.gateway;
     let cors = CorsRequest::of(&request);
-    let served = AssertUnwindSafe(serve(Arc::clone(gateway), request, &completion));
+    let mut contract = None;
+    let served = AssertUnwindSafe(serve(Arc::clone(gateway), request, &completion, &mut contract));
     let served = served.catch_unwind().await;
     let route = completion.telemetry.route();
     let mut reply = served.unwrap_or_else(|_panic| {
@@ -84,6 +87,9 @@ pub(crate) async fn exchange(gateway: Arc<Gateway>, request: Request<Body>) -> R
         let key_header = route.and_then(|route| route.guard.as_ref()?.forward_as.as_ref());
         reply = Box::pin(cors.allow(gateway, key_header, reply)).await;
     }
+    if let Some(contract) = contract {
+        contract.apply(&mut reply);
+    }
     completion.complete(reply)
 }
 
@@ -91,9 +97,10 @@ async fn serve(
     gateway: Arc<Gateway>,
     request: Request<Body>,
     completion: &CompletionGuard,
+    contract: &mut Option<Box<ContractRequest>>,
 ) -> Reply {
     reached(Step::Accepted);
-    match route::route(gateway, request, &completion.telemetry) {
+    match route::route(gateway, request, &completion.telemetry, contract) {
         Routing::Guarded(routed) => guarded(routed).await,
         Routing::Shadow(routed) => Box::pin(shadow::serve(routed)).await,
         Routing::Unguarded(unguarded) => pass::through(unguarded).await,

@@ -23,6 +23,9 @@ headers! {
     RETRY "idempotency-retry" "error" "How to retry: `same-key`, `new-key`, `after-resolution` or `never`.";
     FENCE "idempotency-fence" "to upstream" "With `forward_fence`: a number that rises with each reservation of a key.";
     KEEP "idempotency-keep" "from upstream" "`no`: deliver this answer once, and store only a tombstone.";
+    REQUEST_ID "repeatability-request-id" "request" "The key of a [repeatable request](contracts.md#oasis-repeatable-requests).";
+    FIRST_SENT "repeatability-first-sent" "request" "With `contract.repeatability`: the time of its first attempt.";
+    REPEATABILITY_RESULT "repeatability-result" "response" "With `contract.repeatability`: `accepted` or `rejected`.";
     TRACE "idempotency-trace" "record only" "The `traceparent` of the execution.";
     REASON "idempotency-reason" "record only" "A non-standard reason phrase of the status line.";
 }

@@ -1,6 +1,8 @@
 //! The gateway's own error responses. `problem/table.rs` has the status, code and title of each,
-//! `problem/detail.rs` the detail text, and `problem/form.rs` the formats of the body.
+//! `problem/detail.rs` the detail text, `problem/description.rs` applies a route's contract, and
+//! `problem/form.rs` has the formats of the body.
 
+mod description;
 mod detail;
 mod form;
 mod table;
@@ -13,9 +15,10 @@ use oncegate_core::UnknownReason;
 use oncegate_http::listener::{ConnectionMetrics, HeadLimit, LastAnswer, Refusal, RefusalHandler};
 use oncegate_http::upstream::Unreachable;
 use oncegate_plugin_host::{DeriveError, Refusal as PluginRefusal};
-use oncegate_policy::{ProblemForm, ProblemSettings};
+use oncegate_policy::{ProblemSettings, Route};
 
 use self::form::ProblemFields;
+pub(crate) use self::table::Retry;
 use crate::headers;
 use crate::outcome::Outcome;
 
@@ -53,6 +56,8 @@ pub(crate) enum Problem {
     AnswerWithheld,
     /// The operation ran, and its record has expired. The route chooses the status.
     KeyExpired { status: u16 },
+    /// `Repeatability-First-Sent` is older than the retention, or in the future.
+    FirstSentOutOfRange,
     /// The body is over the limit, in bytes.
     BodyTooLarge(usize),
     /// The body did not arrive whole.
@@ -130,7 +135,7 @@ impl Problem {
         self.row().code
     }
 
-    /// The status code of the answer.
+    /// The status code of the answer, unless a contract changes it.
     pub(crate) fn status(&self) -> u16 {
         self.row().status
     }
@@ -186,49 +191,53 @@ impl Problem {
         Some(span.as_millis().div_ceil(1000).clamp(1, 3600) as u64)
     }
 
-    /// Renders the response, in the route's `form` if it has one.
+    /// Renders the response, with the form and the contract of the route.
     pub(crate) fn response(
         &self,
         pages: &ProblemSettings,
-        form: Option<&ProblemForm>,
+        route: Option<&Route>,
     ) -> Response<Body> {
-        let row = self.row();
+        let form = route.and_then(|route| route.problem_form.as_ref());
+        let description = self.describe(route.and_then(|route| route.contract.as_ref()));
+        let (status, retry) = (description.status, description.retry.as_str());
         let base = pages.base_url.as_deref();
-        let code = if let Self::PluginRefused(refusal) = self { &refusal.code } else { row.code };
-        let kind = [base.unwrap_or("urn:oncegate:problem:"), row.code].concat();
+        let kind = [base.unwrap_or("urn:oncegate:problem:"), self.code()].concat();
         let fields = ProblemFields {
             kind: &kind,
             has_page: base.is_some(),
-            title: row.title,
-            detail: &self.detail(),
-            status: row.status,
-            code,
-            retry: row.retry.as_str(),
+            contract_kind: description.kind.as_deref(),
+            is_about_key: self.default_code().starts_with("key-"),
+            title: description.title,
+            detail: &description.detail,
+            status,
+            code: &description.code,
+            retry,
         };
         let (media_type, body) = fields.render(form.unwrap_or(&pages.form));
         let mut response = Response::new(Body::from(body));
         *response.status_mut() =
-            StatusCode::from_u16(row.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+            StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         if self.closes_connection() {
             response.extensions_mut().insert(LastAnswer);
         }
         let headers = response.headers_mut();
         headers.reserve(USUAL_HEADERS);
         headers.insert(header::CONTENT_TYPE, media_type);
-        headers.insert(headers::RETRY, HeaderValue::from_static(row.retry.as_str()));
+        headers.insert(headers::RETRY, HeaderValue::from_static(retry));
         headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
         if let Self::Unauthenticated { challenges, .. } = self {
             headers
                 .extend(challenges.iter().map(|value| (header::WWW_AUTHENTICATE, value.clone())));
         }
-        if let Some(seconds) = self.retry_after() {
-            headers.insert(header::RETRY_AFTER, HeaderValue::from(seconds));
+        if let Some(pause) = description.retry_after {
+            headers.insert(header::RETRY_AFTER, HeaderValue::from(pause.as_secs()));
         }
         if base.is_some()
             && let Ok(link) = HeaderValue::from_str(&format!("<{kind}>; rel=\"describedby\""))
         {
             headers.insert(header::LINK, link);
         }
+        headers.extend(description.headers);
         response
     }
 }
@@ -282,6 +291,8 @@ impl From<PluginRefusal> for Problem {
 
 #[cfg(test)]
 mod tests {
+    use oncegate_policy::ProblemForm;
+
     use super::*;
 
     #[test]

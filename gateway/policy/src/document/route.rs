@@ -13,6 +13,7 @@ use oncegate_config::time::UtcTime;
 use oncegate_core::{OnUnknown, Operation};
 use serde_json::json;
 
+use crate::document::contract::ContractField;
 use crate::document::probe::ProbeDocument;
 use crate::guard::{InFlight, MissingKey, Mode, OnPluginError, OnStoreError};
 use crate::headers::{Header, HeaderPattern};
@@ -49,9 +50,15 @@ table! {
         },
         /// How the gateway's own errors look on this route.
         "problem_form" => problem_form: ProblemForm {
-            absent "`problems.form`";
+            absent "that of the contract's preset, or `problems.form`";
             see "[Errors](headers-and-errors.md#errors)";
             example "error";
+        },
+        /// The published contract of the API: status, code and headers of refusals, and request headers
+        /// that every answer echoes.
+        "contract" => contract: ContractField {
+            see "[Contracts](contracts.md)";
+            example "stripe";
         },
         /// Names of plugins that make the key, asked in this order. The first key counts. A route without
         /// `key` is not protected.

@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 use super::auth::{
     ApiKeyDocument, AuthDocument, ForwardAuthDocument, JwtDocument, JwtKeysDocument,
 };
+use super::contract::{ContractDocument, RefusalDocument};
 use super::plugin::{PluginDocument, VerifyDocument};
 use super::probe::{ProbeDocument, ProbeRuleDocument};
 use super::route::{
@@ -121,6 +122,8 @@ fn values() -> Vec<Value> {
         "error",
         "application/vnd.api+json",
         "text/html",
+        "text/xml",
+        "stripe",
     ];
     let long = ["a".repeat(64), "a".repeat(65), "0F".repeat(32), "/a".repeat(64)];
     let mut values: Vec<Value> = texts.iter().map(|text| json!(text)).collect();
@@ -278,6 +281,8 @@ fn compare_all(values: &[Value]) -> usize {
         compare::<RecordingDocument>,
         compare::<ProblemsDocument>,
         compare::<ProblemTemplateDocument>,
+        compare::<ContractDocument>,
+        compare::<RefusalDocument>,
         compare::<UpstreamDocument>,
         compare::<HealthDocument>,
         compare::<AuthDocument>,

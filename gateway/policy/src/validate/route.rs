@@ -10,6 +10,7 @@ use oncegate_config::table::Keys;
 use oncegate_config::wording::listed;
 use oncegate_core::Operation;
 
+use super::contract;
 use super::cross_route::CheckedRoute;
 use super::guard::guard;
 use super::overlap;
@@ -24,7 +25,7 @@ use crate::upstream::Upstream;
 
 /// The fields that a route may have without a guard.
 const UNGUARDED_KEYS: &[&str] =
-    &["operation", "match", "upstream", "upstream_timeout", "problem_form", "key"];
+    &["operation", "match", "upstream", "upstream_timeout", "problem_form", "contract", "key"];
 
 pub(super) fn check(
     document: At<RouteDocument>,
@@ -40,7 +41,9 @@ pub(super) fn check(
     let upstream = upstream.and_then(|name| references.upstream(&name, report));
     let own_timeout = take(&mut document.upstream_timeout).value();
     let upstream_timeout = own_timeout.or(upstream.as_ref().map(|u| u.timeout));
-    let problem_form = take(&mut document.problem_form).value();
+    let checked = contract::check(&document, references, report);
+    let (contract, preset_form) = checked.map(|checked| (checked.contract, checked.form)).unzip();
+    let problem_form = take(&mut document.problem_form).value().or(preset_form.flatten());
     let overlap = take(&mut document.overlap);
     let mut guard = guarded.then(|| guard(document, &place, upstream_timeout, references, report));
     if let (Some(Some(guard)), Some(operation)) = (&mut guard, &operation) {
@@ -48,7 +51,7 @@ pub(super) fn check(
         verify::check_route(guard, &place, references, report);
     }
     let route = build(&operation, &matcher, upstream, upstream_timeout, guard);
-    let route = route.map(|route| Route { problem_form, ..route });
+    let route = route.map(|route| Route { problem_form, contract, ..route });
     CheckedRoute { place, operation, guarded, matcher, route }
 }
 
@@ -69,6 +72,7 @@ fn build(
             None => None,
         },
         problem_form: None,
+        contract: None,
     })
 }
 

@@ -4,6 +4,7 @@ mod precheck;
 
 pub(super) use self::precheck::precheck;
 use super::context::Context;
+use super::contract::check_repeatable;
 use super::identity::NoKey;
 use super::lookup::{self, PlannedRecord};
 use super::stage::{Buffered, Exit, Keyed};
@@ -12,6 +13,9 @@ use crate::metrics::KeyMisuse;
 /// Makes the look-up plan, or ends the request if it has no key.
 pub(crate) async fn derive(buffered: Buffered) -> Result<Box<Keyed>, Exit> {
     let context = &buffered.context;
+    if let Err(problem) = check_repeatable(&context.route, &buffered.view.headers) {
+        return Err(context.problem(&problem).into());
+    }
     match lookup::plan(buffered.lookup_input()).await {
         Ok(plan) => {
             context.telemetry.set_identity(plan.primary.identity);

@@ -19,7 +19,7 @@ use http::response::Parts;
 use http::{HeaderMap, Response};
 use oncegate_core::Judgement;
 use oncegate_plugin_host::{self as plugin_host, Decision};
-use oncegate_policy::{Meaning, ProblemForm, ProblemSettings};
+use oncegate_policy::{Meaning, ProblemSettings, Route};
 
 use self::graphql::PersistedDocument;
 use crate::problem::Problem;
@@ -83,15 +83,15 @@ impl Protocol {
         }
     }
 
-    /// The response for a problem. `form` is the route's own form, if it has one.
+    /// The response for a problem, with the form and the contract of the route.
     pub(crate) fn refusal(
         &self,
         problem: &Problem,
         pages: &ProblemSettings,
-        form: Option<&ProblemForm>,
+        route: Option<&Route>,
     ) -> Response<Body> {
         match self {
-            Self::Http | Self::GraphQl(_) => problem.response(pages, form),
+            Self::Http | Self::GraphQl(_) => problem.response(pages, route),
         }
     }
 

@@ -85,8 +85,7 @@ impl Reply {
         protocol: &Protocol,
         problem: &Problem,
     ) -> Self {
-        let form = route.and_then(|route| route.problem_form.as_ref());
-        let response = protocol.refusal(problem, &gateway.problems, form);
+        let response = protocol.refusal(problem, &gateway.problems, route);
         let reason = Some(problem.reason());
         Self { reason, is_own: true, ..Self::plain(problem.outcome(), response) }
     }

@@ -9,6 +9,7 @@ use oncegate_http::{Interim, Peer, hops};
 use oncegate_policy::{Mode, path};
 
 use super::context::Context;
+use super::contract::ContractRequest;
 use super::protocol::Protocol;
 use super::reply::Reply;
 use super::stage::{Routed, Unguarded};
@@ -30,11 +31,13 @@ pub(crate) enum Routing {
     Refused(Reply),
 }
 
-/// Finds the most specific route. Removes request headers that only a gateway may set.
-pub(crate) fn route(
+/// Finds the most specific route. Removes request headers that only a gateway may set. Keeps in
+/// `contract` what the route's contract needs for the answer.
+pub(super) fn route(
     gateway: Arc<Gateway>,
     request: Request<Body>,
     telemetry: &Arc<Telemetry>,
+    contract: &mut Option<Box<ContractRequest>>,
 ) -> Routing {
     let (mut parts, body) = request.into_parts();
     headers::strip_gateway_only(&mut parts.headers);
@@ -66,6 +69,7 @@ pub(crate) fn route(
         ));
     };
     telemetry.set_route(&route, gateway.metrics.operation(route.operation.as_str()));
+    *contract = ContractRequest::of(&route, &parts);
     let context = Context::new(gateway, generation, route, Arc::clone(telemetry));
     // Safe methods (RFC 9110, 9.2.1) are never reserved and never answered from a record.
     if context.route.guard_for(parts.method.as_str()).is_none() {

@@ -57,6 +57,10 @@ impl Problem {
             Self::KeyExpired { .. } => {
                 "Find out whether the operation was executed. If it was not, send it with a new key."
             }
+            Self::FirstSentOutOfRange => {
+                "This attempt was not executed, but an earlier one may have been. Check your clock, \
+                 and look up the result before you send the request with a new key."
+            }
             Self::InProgress { .. } => "Retry later with the same key to get its answer.",
             Self::StillRunning { .. } => {
                 "Its answer will be stored. Retry later with the same key."

@@ -17,6 +17,10 @@ pub(super) struct ProblemFields<'a> {
     /// The URI of the problem. It is a web page if the operator has configured one.
     pub(super) kind: &'a str,
     pub(super) has_page: bool,
+    /// The contract's `type`, which replaces that of every form.
+    pub(super) contract_kind: Option<&'a str>,
+    /// Whether the gateway's own code says that the key is at fault.
+    pub(super) is_about_key: bool,
     pub(super) title: &'a str,
     pub(super) detail: &'a str,
     pub(super) status: u16,
@@ -38,8 +42,8 @@ struct Details<'a> {
 
 impl<'a> From<&ProblemFields<'a>> for Details<'a> {
     fn from(fields: &ProblemFields<'a>) -> Self {
-        let ProblemFields { kind, title, detail, status, code, retry, has_page: _ } = *fields;
-        Self { code, detail, retry, status, title, kind }
+        let ProblemFields { kind, title, detail, status, code, retry, .. } = *fields;
+        Self { code, detail, retry, status, title, kind: fields.contract_kind.unwrap_or(kind) }
     }
 }
 
@@ -64,7 +68,7 @@ impl ProblemFields<'_> {
     /// and use its `message` for the exception.
     fn error(&self) -> Value {
         let mut error = json!({
-            "type": self.error_type(),
+            "type": self.contract_kind.unwrap_or(self.error_type()),
             "code": self.code,
             "message": format!("{}. {}", self.title, self.detail),
             "retry": self.retry,
@@ -80,7 +84,7 @@ impl ProblemFields<'_> {
     fn error_type(&self) -> &'static str {
         if self.status >= 500 {
             "api_error"
-        } else if self.code.starts_with("key-") {
+        } else if self.is_about_key {
             "idempotency_error"
         } else {
             "invalid_request_error"
@@ -89,7 +93,7 @@ impl ProblemFields<'_> {
 
     fn part(&self, part: ProblemPart) -> Value {
         match part {
-            ProblemPart::Type => self.kind.into(),
+            ProblemPart::Type => self.contract_kind.unwrap_or(self.kind).into(),
             ProblemPart::Title => self.title.into(),
             ProblemPart::Detail => self.detail.into(),
             ProblemPart::Status => self.status.into(),

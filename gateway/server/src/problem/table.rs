@@ -20,7 +20,7 @@ pub(crate) enum Retry {
 }
 
 impl Retry {
-    pub(super) fn as_str(self) -> &'static str {
+    pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::SameKey => "same-key",
             Self::NewKey => "new-key",
@@ -63,6 +63,7 @@ impl Problem {
             P::KeyInvalid(_) => 400, "key-invalid", NewKey, Invalid, "The idempotency key is malformed";
             P::KeyReused => 422, "key-reused", NewKey, Mismatch, "This key was already used for a different request";
             P::KeyExpired { status } => *status, "key-expired", NewKey, Expired, "This key was used before, and its record has expired";
+            P::FirstSentOutOfRange => 412, "first-sent-out-of-range", NewKey, Invalid, "The time of the first attempt is outside the time for which keys are kept";
             P::InProgress { status, .. } => *status, "in-progress", SameKey, InProgress, "The first request with this key is still running";
             P::StillRunning { .. } => 504, "still-running", SameKey, StillRunning, "The operation is still running";
             P::AnswerNotKept(_) => 409, "answer-not-kept", Never, Tombstone, "The operation was executed, but its answer was not stored";

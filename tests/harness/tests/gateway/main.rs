@@ -5,6 +5,7 @@
 
 mod cases;
 mod common;
+mod contracts;
 mod harness;
 mod keys;
 mod listener;
