@@ -33,11 +33,9 @@ pub(crate) struct Bench {
 
 impl Bench {
     pub(crate) async fn run(self) -> Result<(), Failure> {
-        let requests = match &self.requests {
-            Some(path) => {
-                read_requests(path)?.into_iter().map(RecordedRequest::into_request).collect()
-            }
-            None => vec![Arc::new(small_request())],
+        let recorded = match &self.requests {
+            Some(path) => read_requests(path)?,
+            None => vec![RecordedRequest::new("", small_request())],
         };
         let loader = self.plugin.settings.loader(&self.plugin.component, Purpose::Serve)?;
         let size = loader.source.bytes.len();
@@ -46,6 +44,8 @@ impl Bench {
         let load = started.elapsed();
         let how = if loader.was_cached() { "compiled before" } else { "compile" };
         let reused = loader.load(u32::MAX).await?;
+        let requests: Vec<Arc<Request>> =
+            recorded.iter().map(|recorded| recorded.view(&fresh)).collect();
 
         let (mut instantiate, mut memory) = (Vec::new(), 0);
         for n in 0..self.calls.clamp(1, 200) {

@@ -37,13 +37,20 @@ impl Check {
             needs.into_iter().filter(|(_, needed)| *needed).map(|(name, _)| name).collect();
         let needs = if needs.is_empty() { "the head alone".to_owned() } else { needs.join(", ") };
         writeln!(out, "needs    {needs}")?;
-        let answers = [("settle", plugin.settles()), ("ask, judge", plugin.probes())];
+        let protocol = plugin.protocol_exports();
+        let answers = [
+            ("settle", plugin.settles()),
+            ("ask, judge", plugin.probes()),
+            ("interpret", protocol.interpret),
+            ("refuse", protocol.refuse),
+            ("remember", protocol.remember),
+            ("adapt", protocol.adapt),
+        ];
         let optional: Vec<&str> =
             answers.into_iter().filter(|(_, exported)| *exported).map(|(name, _)| name).collect();
         writeln!(out, "answers  {}", [&["derive"], optional.as_slice()].concat().join(", "))?;
         let mut warnings = failures(plugin, &recorded).await;
-        let mut requests: Vec<_> =
-            recorded.into_iter().map(RecordedRequest::into_request).collect();
+        let mut requests: Vec<_> = recorded.iter().map(|recorded| recorded.view(plugin)).collect();
         if requests.is_empty() {
             requests = collisions::samples();
         }
@@ -80,17 +87,18 @@ impl Check {
     }
 }
 
-/// Evaluates the requests that have a recorded response. Prints each failure, and returns their
+/// Evaluates the requests that have a recorded response or refusal. Prints each failure, and returns their
 /// number.
 async fn failures(plugin: &Plugin, requests: &[RecordedRequest]) -> usize {
     let mut failures = 0;
-    let has_response =
-        |recorded: &&RecordedRequest| recorded.answer.is_some() || recorded.probe.is_some();
+    let has_response = |recorded: &&RecordedRequest| {
+        recorded.answer.is_some() || recorded.probe.is_some() || recorded.refusal.is_some()
+    };
     for recorded in requests.iter().filter(has_response) {
         let json = evaluate(plugin, recorded).await.json;
-        for (question, result) in
-            [("derive", &json), ("settle", &json["settle"]), ("probe", &json["probe"])]
-        {
+        let optional = ["settle", "probe", "interpret", "refuse", "remember", "adapt"];
+        let optional = optional.map(|question| (question, &json[question]));
+        for (question, result) in [("derive", &json)].into_iter().chain(optional) {
             if !result["failed"].is_null() {
                 failures += 1;
                 let why = text_of(&result["failed"]);

@@ -27,7 +27,7 @@ pub(crate) struct Componentize {
     #[arg(short, long, value_name = "FILE")]
     output: PathBuf,
     /// The world it was written for, where the module does not say so itself: `plugin`, `settling`,
-    /// `probing` or `answers`.
+    /// `probing`, `answers` or `protocol`.
     #[arg(long, default_value = "plugin")]
     world: String,
 }

@@ -153,7 +153,7 @@ fn message_of(failure: Failure) -> String {
 async fn warn(plugin: &Plugin, requests: Vec<RecordedRequest>) {
     if plugin.manifest().needs.body {
         let requests: Vec<Arc<Request>> =
-            requests.into_iter().map(RecordedRequest::into_request).collect();
+            requests.iter().map(|recorded| recorded.view(plugin)).collect();
         let report = collisions::find(plugin, &requests).await;
         report
             .collisions

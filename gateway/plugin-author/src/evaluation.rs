@@ -4,14 +4,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use oncegate_core::{Fence, Key, Meaning, Operation, hex};
+use oncegate_core::{Fence, Key, Operation, hex};
 use oncegate_plugin_host::{
-    Answer, Decision, DeriveError, Finding, KeySource, Part, Plugin, ProbeRequest, Question,
-    Request, Resolved, Settlement, Tracking, derived_key, digest, resolve,
+    Answer, Decision, Finding, KeySource, Part, Plugin, ProbeRequest, Question, Request, Resolved,
+    Settlement, Tracking, derived_key, digest, resolve,
 };
 use serde_json::{Value, json};
 
+use crate::agreement::same_result;
+use crate::protocol;
 use crate::recorded::RecordedRequest;
+use crate::shown::{header_lines, meaning_name};
 
 /// The value of `key_from` for a key that the client sent.
 pub(crate) const FROM_CLIENT: &str = "the client's";
@@ -26,7 +29,7 @@ pub(crate) struct Evaluation {
 
 /// Runs a plugin on a request, and on the responses that are recorded with it.
 pub(crate) async fn evaluate(plugin: &Plugin, recorded: &RecordedRequest) -> Evaluation {
-    let request = &recorded.request;
+    let request = &recorded.view(plugin);
     // Two fresh instances must agree.
     let (first, second) = (plugin.derive(request).await, plugin.derive(request).await);
     let decision = match same_result(first, second) {
@@ -34,16 +37,20 @@ pub(crate) async fn evaluate(plugin: &Plugin, recorded: &RecordedRequest) -> Eva
         Err(json) => return Evaluation { json, failed: true },
     };
     let mut evaluation = Evaluation { json: decision_json(&decision, request), failed: false };
-    if let Some(answer) = &recorded.answer {
+    let only_interprets = plugin.protocol_exports().interpret && !plugin.settles();
+    if let Some(answer) = recorded.answer.as_ref().filter(|_| !only_interprets) {
         let result = evaluate_settle(plugin, request, answer).await;
         evaluation.add("settle", result);
     }
     if let Some(answer) = &recorded.probe {
-        let result = match question(&decision, recorded) {
+        let result = match question(&decision, request, recorded) {
             Ok(question) => evaluate_probe(plugin, &question, answer).await,
             Err(why) => Err(json!({ "failed": why })),
         };
         evaluation.add("probe", result);
+    }
+    for (export, result) in protocol::evaluate(plugin, recorded, &decision).await {
+        evaluation.add(export, result);
     }
     evaluation
 }
@@ -52,22 +59,6 @@ impl Evaluation {
     fn add(&mut self, name: &str, result: Result<Value, Value>) {
         self.failed |= result.is_err();
         self.json[name] = result.unwrap_or_else(|failure| failure);
-    }
-}
-
-/// The common result of two instances, or the failure as JSON.
-fn same_result<T: PartialEq>(
-    first: Result<T, DeriveError>,
-    second: Result<T, DeriveError>,
-) -> Result<T, Value> {
-    match (first, second) {
-        (Ok(first), Ok(second)) if first == second => Ok(first),
-        (Ok(_), Ok(_)) => {
-            Err(json!({ "failed": "two fresh instances disagree: it is not a pure function" }))
-        }
-        (Err(error), _) | (_, Err(error)) => {
-            Err(json!({ "failed": error.to_string(), "code": error.code() }))
-        }
     }
 }
 
@@ -96,14 +87,6 @@ async fn evaluate_settle(
     })
 }
 
-fn meaning_name(meaning: Meaning) -> &'static str {
-    match meaning {
-        Meaning::Store => "store",
-        Meaning::Release => "release",
-        Meaning::Unknown => "unknown",
-    }
-}
-
 /// Calls `ask`, and `judge` with the recorded response to the probe.
 async fn evaluate_probe(
     plugin: &Plugin,
@@ -126,18 +109,19 @@ async fn evaluate_probe(
     let ProbeRequest { method, path, headers } = ask;
     let mut json = json!({ "ask": format!("{method} {path}"), "finding": finding });
     if !headers.is_empty() {
-        let line = |(name, value): (&http::HeaderName, &http::HeaderValue)| {
-            format!("{name}: {}", String::from_utf8_lossy(value.as_bytes()))
-        };
-        json["headers"] = headers.iter().map(line).collect();
+        json["headers"] = header_lines(&headers);
     }
     Ok(json)
 }
 
 /// The input of a probe, as the gateway would build it.
-fn question(decision: &Decision, recorded: &RecordedRequest) -> Result<Question, String> {
+fn question(
+    decision: &Decision,
+    request: &Request,
+    recorded: &RecordedRequest,
+) -> Result<Question, String> {
     let found = match decision {
-        Decision::Track(tracking) => Some(key_of(tracking, &recorded.request)?),
+        Decision::Track(tracking) => Some(key_of(tracking, request)?),
         Decision::Pass | Decision::Bypass(_) | Decision::Reject(_) => None,
     };
     let Some(key) = found.or_else(|| recorded.key.clone()) else {

@@ -15,16 +15,25 @@
 //! ```
 //!
 //! `key` is the key to probe if the plugin derives none. `scope` is the value of the scope header.
+//!
+//! For a protocol plugin, `answer` can have `messages` instead of a body. `retry` is the request that
+//! gets the replay, and `refusal` is one for `refuse` to write:
+//!
+//! ```json
+//! {"url": "/rpc", "answer": {"status": 200, "messages": ["{}"]}, "retry": {"body": "{}"},
+//!  "refusal": {"status": 409, "code": "in-progress"}}
+//! ```
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use oncegate_core::Key;
-use oncegate_plugin_host::{Answer, Request};
+use oncegate_plugin_host::{Answer, GatewayRefusal, Request};
 use serde::Deserialize;
 
 use crate::recorded::RecordedRequest;
@@ -58,6 +67,30 @@ struct JsonRequest {
     key: Option<String>,
     #[serde(default)]
     scope: Option<String>,
+    #[serde(default)]
+    retry: Option<JsonRetry>,
+    #[serde(default)]
+    refusal: Option<JsonRefusal>,
+}
+
+/// What differs from the first request.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "an object with `headers` or `body`")]
+struct JsonRetry {
+    headers: Option<Vec<(String, String)>>,
+    body: Option<String>,
+    body_base64: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "an object with `status` and `code`")]
+struct JsonRefusal {
+    status: u16,
+    code: String,
+    title: Option<String>,
+    detail: Option<String>,
+    retry: Option<String>,
+    retry_after_ms: Option<u64>,
 }
 
 #[derive(Deserialize)]
@@ -70,6 +103,8 @@ struct JsonResponse {
     body: Option<String>,
     #[serde(default)]
     body_base64: Option<String>,
+    #[serde(default)]
+    messages: Option<Vec<String>>,
 }
 
 /// Parses every line. The error has a message with the line number for each invalid line.
@@ -114,7 +149,14 @@ fn read_line(line: &str) -> Result<RecordedRequest, String> {
         body: body(parsed.body, parsed.body_base64)?,
         ..Request::default()
     };
+    if parsed.probe.as_ref().is_some_and(|probe| probe.messages.is_some()) {
+        return Err("probe.messages: only `answer` can be a stream".to_owned());
+    }
+    let messages = parsed.answer.as_ref().and_then(|answer| answer.messages.clone());
     Ok(RecordedRequest {
+        messages: messages.map(|messages| messages.into_iter().map(Bytes::from).collect()),
+        retry: parsed.retry.map(|it| retry(&request, it)).transpose()?,
+        refusal: parsed.refusal.map(refusal),
         answer: parsed.answer.map(|it| answer("answer", it)).transpose()?,
         probe: parsed.probe.map(|it| answer("probe", it)).transpose()?,
         key: parsed
@@ -128,14 +170,41 @@ fn read_line(line: &str) -> Result<RecordedRequest, String> {
 }
 
 fn answer(member: &str, parsed: JsonResponse) -> Result<Arc<Answer>, String> {
-    let JsonResponse { status, headers: lines, body: text, body_base64 } = parsed;
+    let JsonResponse { status, headers: lines, body: text, body_base64, messages } = parsed;
     let within = |rule: String| format!("{member}.{rule}");
     if !(200..=599).contains(&status) {
         return Err(within("status: must be 200 to 599".to_owned()));
     }
+    if messages.is_some() && (text.is_some() || body_base64.is_some()) {
+        return Err(within("messages: must not stand beside a body".to_owned()));
+    }
     let headers = headers(&lines).map_err(within)?;
     let body = Some(body(text, body_base64).map_err(within)?);
     Ok(Arc::new(Answer { status, headers, body, ..Answer::default() }))
+}
+
+fn retry(first: &Request, parsed: JsonRetry) -> Result<Arc<Request>, String> {
+    let within = |rule: String| format!("retry.{rule}");
+    let mut retry = first.with_route(&first.route);
+    if let Some(lines) = &parsed.headers {
+        retry.headers = headers(lines).map_err(within)?;
+    }
+    if parsed.body.is_some() || parsed.body_base64.is_some() {
+        retry.body = body(parsed.body, parsed.body_base64).map_err(within)?;
+    }
+    Ok(Arc::new(retry))
+}
+
+fn refusal(parsed: JsonRefusal) -> GatewayRefusal {
+    let JsonRefusal { status, code, title, detail, retry, retry_after_ms } = parsed;
+    GatewayRefusal {
+        status,
+        title: title.unwrap_or_else(|| code.clone()),
+        detail: detail.unwrap_or_else(|| code.clone()),
+        code,
+        retry: retry.unwrap_or_else(|| "never".to_owned()),
+        retry_after: retry_after_ms.map(Duration::from_millis),
+    }
 }
 
 fn headers(lines: &[(String, String)]) -> Result<HeaderMap, String> {
@@ -196,6 +265,10 @@ mod tests {
                 "{\"url\":\"/\",\"probe\":{\"status\":200,\"body_base64\":\"?\"}}",
                 "probe.body_base64",
             ),
+            (r#"{"url":"/","answer":{"status":200,"body":"","messages":[]}}"#, "answer.messages"),
+            (r#"{"url":"/","probe":{"status":200,"messages":[]}}"#, "probe.messages"),
+            (r#"{"url":"/","retry":{"body_base64":"?"}}"#, "retry.body_base64"),
+            (r#"{"url":"/","refusal":{"status":409}}"#, "missing field `code`"),
         ] {
             let Err(problems) = read(text) else { panic!("{text:?} is read") };
             assert!(problems.join("; ").contains(expected), "{text:?}: {problems:?}");

@@ -2,6 +2,7 @@
 //!
 //! They run a plugin through the plugin host alone, and know nothing of the server.
 
+mod agreement;
 mod bench;
 mod build_steps;
 mod cache;
@@ -22,10 +23,12 @@ mod jsonl;
 mod names;
 mod new;
 mod progress;
+mod protocol;
 mod recorded;
 mod requests;
 mod run;
 mod same_keys;
+mod shown;
 mod templates;
 mod watcher;
 
@@ -54,7 +57,8 @@ Examples:
   oncegate plugin run my.wasm requests.jsonl
       What it decides about each request, and what the key is made from. A line is one request:
       {\"method\":\"POST\",\"url\":\"/v1/orders?x=1\",\"headers\":[[\"X-Order\",\"17\"]],\"body\":\"{}\"}
-      With \"answer\":{\"status\":402} it also shows what `settle` makes of that answer.
+      With \"answer\":{\"status\":402} it also shows what `settle`, `interpret` and `adapt` make of that
+      answer, and with \"refusal\":{\"status\":409,\"code\":\"in-progress\"} what `refuse` writes.
   oncegate plugin compare order-key.wasm order-key-2.wasm requests.jsonl
       Whether a new version makes the same keys, and what else is another. If all records are found,
       it prints the lines with which a policy replaces the old version. Exit code 1 if not.

@@ -2,8 +2,12 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use oncegate_core::Key;
-use oncegate_plugin_host::{Answer, Request};
+use oncegate_plugin_host::{Answer, GatewayRefusal, Plugin, Request};
+
+/// How far a body is decompressed. The gateway stops at the route's `max_body`.
+const DECOMPRESSED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 pub(crate) struct RecordedRequest {
     /// Its line in a JSON Lines file, or the path of its `.http` file.
@@ -11,6 +15,12 @@ pub(crate) struct RecordedRequest {
     pub(crate) request: Arc<Request>,
     /// The response to the request.
     pub(crate) answer: Option<Arc<Answer>>,
+    /// The messages of that response, if it is a stream. Its body is empty then.
+    pub(crate) messages: Option<Vec<Bytes>>,
+    /// The request that gets the replay, if it differs from the first.
+    pub(crate) retry: Option<Arc<Request>>,
+    /// A refusal for the plugin to write.
+    pub(crate) refusal: Option<GatewayRefusal>,
     /// The response to the probe.
     pub(crate) probe: Option<Arc<Answer>>,
     /// The key to probe if the plugin derives none.
@@ -23,11 +33,22 @@ impl RecordedRequest {
     /// A request without responses.
     pub(crate) fn new(source: impl Into<String>, request: Request) -> Self {
         let (source, request) = (source.into(), Arc::new(request));
-        Self { source, request, answer: None, probe: None, key: None, scope: None }
+        Self {
+            source,
+            request,
+            answer: None,
+            messages: None,
+            retry: None,
+            refusal: None,
+            probe: None,
+            key: None,
+            scope: None,
+        }
     }
 
-    pub(crate) fn into_request(self) -> Arc<Request> {
-        self.request
+    /// The request as the gateway shows it to this plugin.
+    pub(crate) fn view(&self, plugin: &Plugin) -> Arc<Request> {
+        view(plugin, &self.request)
     }
 
     /// Its method and target, for display.
@@ -36,4 +57,9 @@ impl RecordedRequest {
         let query = query.as_ref().map(|query| format!("?{query}")).unwrap_or_default();
         format!("{method} {path}{query}")
     }
+}
+
+/// A request as the gateway shows it to this plugin.
+pub(crate) fn view(plugin: &Plugin, request: &Arc<Request>) -> Arc<Request> {
+    plugin.manifest().view(request, DECOMPRESSED_BYTES_MAX)
 }

@@ -46,7 +46,8 @@ typedef uint8_t oncegate_plugin_body_body_error_t;
 #define ONCEGATE_PLUGIN_BODY_BODY_ERROR_DUPLICATE_NAME 3
 // Not a JSON pointer (RFC 6901).
 #define ONCEGATE_PLUGIN_BODY_BODY_ERROR_BAD_POINTER 4
-// Neither a URL-encoded form nor a multipart form, or one that cannot be taken apart.
+// Neither a URL-encoded form nor a multipart form, or one that cannot be taken apart. With
+// the manifest attribute `body` = `message`: not exactly one message.
 #define ONCEGATE_PLUGIN_BODY_BODY_ERROR_NOT_FORM 5
 
 typedef struct {

@@ -11,6 +11,12 @@ pub fn hostile() -> &'static [u8] {
     COMPONENT.get_or_init(|| build("oncegate-hostile"))
 }
 
+/// The component of a small JSON-RPC plugin, which misbehaves as the header `X-Hostile` says.
+pub fn hostile_protocol() -> &'static [u8] {
+    static COMPONENT: OnceLock<Vec<u8>> = OnceLock::new();
+    COMPONENT.get_or_init(|| build("oncegate-hostile-protocol"))
+}
+
 /// The component that reads the client's key, the same that is built into the gateway.
 pub fn header_key() -> &'static [u8] {
     oncegate_built_in::component("header-key").expect("it is built in")

@@ -13,6 +13,7 @@ use crate::bindings::oncegate::plugin::protocol_types as wire;
 use crate::decision::check_size;
 use crate::edits::{self, Adapted};
 use crate::error::{DeriveError, LoadError};
+use crate::health::FailedCall;
 use crate::protocol::{
     GatewayRefusal, Interpretation, ProtocolExports, REMEMBERED_BYTES_MAX, Replay, WrittenRefusal,
 };
@@ -84,6 +85,19 @@ impl Plugin {
         let accept = |output: Vec<wire::Edit>| edits::apply(output, answer);
         let about = wire::Replay::from(about);
         self.call_protocol("adapt", (about,), request, Some(answer), accept).await
+    }
+
+    /// Whether its protocol exports give valid results for a call that another plugin failed. True
+    /// without such exports. Not counted in [`Plugin::health`].
+    pub async fn handles(&self, failed: &FailedCall) -> bool {
+        let (plugin, request) = (self.checker(), &failed.request);
+        let Ok(remembered) = plugin.remember(request).await else { return false };
+        let Some(answer) = &failed.answer else {
+            return plugin.write_refusal(request, &samples::refusal()).await.is_ok();
+        };
+        let about = Replay { remembered: remembered.into(), is_live: false };
+        plugin.interpret(request, answer).await.is_ok()
+            && plugin.adapt(request, answer, &about).await.is_ok()
     }
 
     async fn write_refusal(

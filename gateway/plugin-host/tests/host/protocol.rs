@@ -122,6 +122,22 @@ async fn a_hostile_export_fails_only_its_own_call() {
 }
 
 #[tokio::test]
+async fn a_failed_call_can_be_tried_on_another_plugin() {
+    let host = host();
+    let plugin = keep_compiled(&host, GUEST, "{}").await;
+    let without_exports = keep_compiled(&host, "oncegate-header-key", "{}").await;
+    plugin.keep_failed_calls(true);
+    call(&plugin, "refuse", &hostile("redirect")).await.expect_err("invalid");
+    call(&plugin, "adapt", &hostile("overlap")).await.expect_err("invalid");
+    for mut failed in plugin.failed_calls() {
+        assert!(!plugin.handles(&failed).await && without_exports.handles(&failed).await);
+        failed.request = hostile("none");
+        assert!(plugin.handles(&failed).await);
+    }
+    assert_eq!((plugin.failed_calls().len(), plugin.health().calls), (2, 2));
+}
+
+#[tokio::test]
 async fn an_endless_export_times_out() {
     let host = host_with(|limits| limits.wall_time = Duration::from_millis(500));
     let plugin = keep_compiled(&host, GUEST, "{}").await;

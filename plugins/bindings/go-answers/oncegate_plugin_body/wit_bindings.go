@@ -23,7 +23,8 @@ const (
 	BodyErrorDuplicateName uint8 = 3
 	// Not a JSON pointer (RFC 6901).
 	BodyErrorBadPointer uint8 = 4
-	// Neither a URL-encoded form nor a multipart form, or one that cannot be taken apart.
+	// Neither a URL-encoded form nor a multipart form, or one that cannot be taken apart. With
+	// the manifest attribute `body` = `message`: not exactly one message.
 	BodyErrorNotForm uint8 = 5
 )
 

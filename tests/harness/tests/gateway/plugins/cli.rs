@@ -149,6 +149,47 @@ fn run_shows_what_is_decided_and_what_a_key_is_made_from() {
 }
 
 #[test]
+fn run_shows_what_a_protocol_plugin_makes_of_answers_and_refusals() {
+    use serde_json::json;
+    let directory = tempfile::tempdir().expect("a directory");
+    let component = file(&directory, "rpc.wasm", guests::hostile_protocol());
+    let (first, retry) = (r#"{"id":1}"#, json!({ "body": r#"{"id":2}"# }));
+    let (progress, result) = (r#"{"method":"progress"}"#, r#"{"id":1,"result":0}"#);
+    let requests = [
+        json!({ "url": "/", "body": first, "answer": { "status": 200, "body": result }, "retry": retry }),
+        json!({ "url": "/", "body": first, "answer": { "status": 200, "messages": [progress, result] } }),
+        json!({ "url": "/", "answer": { "status": 200, "messages": [progress] } }),
+        json!({ "url": "/", "body": first, "refusal": { "status": 409, "code": "in-progress" } }),
+        json!({ "url": "/", "headers": [["Content-Type", "application/grpc"]], "body": "no frame" }),
+    ];
+    let requests = file(&directory, "requests.jsonl", requests.map(|it| it.to_string()).join("\n"));
+    let lines = printed(&["run", "--json", "--wall-time", "3000", &component, &requests]);
+    let shown: Vec<Value> =
+        lines.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
+    let [plain, stream, unanswered, refusal, rejected] = &shown[..] else { panic!("{lines}") };
+    let expected = json!({
+        "decision": "pass", "remember": "1", "interpret": "store (last)",
+        "adapt": { "body": r#"{"id":2,"result":0}"# },
+    });
+    assert_eq!(*plain, expected);
+    assert_eq!(stream["interpret"], json!({ "messages": ["nothing", "store (last)"] }));
+    assert_eq!(stream["adapt"], json!({ "messages": [result] }));
+    assert_eq!(unanswered["interpret"]["end"], "nothing");
+    assert_eq!(refusal["refuse"]["body"], r#"{"id":1,"error":"in-progress","pause":0}"#);
+    assert_eq!(rejected["refuse"]["body"], r#"{"id":null,"error":"no-message","pause":0}"#);
+}
+
+#[test]
+fn check_lists_protocol_exports_and_warns_of_an_invalid_edit() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let component = file(&directory, "rpc.wasm", guests::hostile_protocol());
+    let line = r#"{"url":"/","headers":[["X-Hostile","framing"]],"answer":{"status":200}}"#;
+    let (printed, warnings) = check(&component, "{}", &[&file(&directory, "requests.jsonl", line)]);
+    assert!(printed.contains("derive, interpret, refuse, remember, adapt\n"), "{printed}");
+    assert!(warnings.contains("adapt failed") && warnings.contains("content-length"), "{warnings}");
+}
+
+#[test]
 fn run_reads_a_raw_http_request() {
     let directory = tempfile::tempdir().expect("a directory");
     let message = "POST /o?x=1 HTTP/1.1\r\nHost: a\r\nIdempotency-Key: \"k1\"\r\n\r\n{}";

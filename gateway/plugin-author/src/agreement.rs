@@ -1,0 +1,20 @@
+//! Compares the results of two fresh instances of a plugin.
+
+use oncegate_plugin_host::DeriveError;
+use serde_json::{Value, json};
+
+/// The common result of two instances, or the failure as JSON.
+pub(crate) fn same_result<T: PartialEq>(
+    first: Result<T, DeriveError>,
+    second: Result<T, DeriveError>,
+) -> Result<T, Value> {
+    match (first, second) {
+        (Ok(first), Ok(second)) if first == second => Ok(first),
+        (Ok(_), Ok(_)) => {
+            Err(json!({ "failed": "two fresh instances disagree: it is not a pure function" }))
+        }
+        (Err(error), _) | (_, Err(error)) => {
+            Err(json!({ "failed": error.to_string(), "code": error.code() }))
+        }
+    }
+}

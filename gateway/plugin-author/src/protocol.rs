@@ -1,0 +1,157 @@
+//! Calls the exports of a protocol plugin with a recorded exchange, in the gateway's order.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use oncegate_plugin_host::{
+    AdaptedMessage, Answer, Decision, DeriveError, GatewayRefusal, Interpretation, Plugin, Replay,
+    Request,
+};
+use serde_json::{Value, json};
+
+use crate::agreement::same_result;
+use crate::recorded::{RecordedRequest, view};
+use crate::shown::{header_lines, meaning_name, text_or_base64};
+
+/// The result or the failure of each export that the plugin has and the exchange has input for.
+pub(crate) async fn evaluate(
+    plugin: &Plugin,
+    recorded: &RecordedRequest,
+    decision: &Decision,
+) -> Vec<(&'static str, Result<Value, Value>)> {
+    let (exports, request) = (plugin.protocol_exports(), &recorded.view(plugin));
+    let mut results = Vec::new();
+    if exports.refuse
+        && let Some(why) = recorded.refusal.clone().or_else(|| rejection(decision))
+    {
+        let first = refuse(plugin, request, &why).await;
+        results.push(("refuse", same_result(first, refuse(plugin, request, &why).await)));
+    }
+    let Some(answer) = &recorded.answer else { return results };
+    let remembered = same_result(plugin.remember(request).await, plugin.remember(request).await);
+    if exports.remember {
+        results.push(("remember", remembered.clone().map(|it| text_or_base64(&it).into())));
+    }
+    let response = Response { answer, stream: recorded.messages.as_deref() };
+    if exports.interpret {
+        let first = response.interpret(plugin, request).await;
+        results.push(("interpret", same_result(first, response.interpret(plugin, request).await)));
+    }
+    if exports.adapt
+        && let Ok(remembered) = remembered
+    {
+        let retry = &view(plugin, recorded.retry.as_ref().unwrap_or(&recorded.request));
+        let about = &Replay { remembered: remembered.into(), is_live: false };
+        let first = response.adapt(plugin, retry, about).await;
+        results.push(("adapt", same_result(first, response.adapt(plugin, retry, about).await)));
+    }
+    results
+}
+
+/// The refusal for the plugin's own `reject`.
+fn rejection(decision: &Decision) -> Option<GatewayRefusal> {
+    let Decision::Reject(refusal) = decision else { return None };
+    Some(GatewayRefusal {
+        status: refusal.status,
+        code: refusal.code.clone(),
+        title: "The request was refused by policy".to_owned(),
+        detail: refusal.detail.clone(),
+        retry: "new-key".to_owned(),
+        retry_after: None,
+    })
+}
+
+async fn refuse(
+    plugin: &Plugin,
+    request: &Arc<Request>,
+    why: &GatewayRefusal,
+) -> Result<Value, DeriveError> {
+    let Some(response) = plugin.refuse(request, why).await? else {
+        return Ok(json!("left to the route"));
+    };
+    Ok(json!({
+        "status": response.status().as_u16(),
+        "headers": header_lines(response.headers()),
+        "body": text_or_base64(response.body()),
+    }))
+}
+
+/// A recorded response of the upstream.
+struct Response<'a> {
+    answer: &'a Arc<Answer>,
+    /// Its messages, if it is a stream.
+    stream: Option<&'a [Bytes]>,
+}
+
+impl Response<'_> {
+    /// One message, with the head of the response.
+    fn message(&self, body: &Bytes) -> Arc<Answer> {
+        let (status, headers) = (self.answer.status, self.answer.headers.clone());
+        Arc::new(Answer { status, headers, body: Some(body.clone()), ..Answer::default() })
+    }
+
+    async fn interpret(
+        &self,
+        plugin: &Plugin,
+        request: &Arc<Request>,
+    ) -> Result<Value, DeriveError> {
+        let Some(stream) = self.stream else {
+            let said = plugin.interpret(request, self.answer).await?;
+            return Ok(json!(said.as_ref().map_or("left to the status".to_owned(), meaning)));
+        };
+        let mut all = Vec::new();
+        for message in stream {
+            all.push(plugin.interpret(request, &self.message(message)).await?);
+        }
+        let text = |said: &Option<_>| said.as_ref().map_or("nothing".to_owned(), meaning);
+        let mut json = json!({ "messages": all.iter().map(text).collect::<Vec<_>>() });
+        if all.iter().all(Option::is_none) {
+            let at_end = plugin.interpret(request, &self.message(&Bytes::new())).await?;
+            json["end"] = text(&at_end).into();
+        }
+        Ok(json)
+    }
+
+    /// What the retry gets.
+    async fn adapt(
+        &self,
+        plugin: &Plugin,
+        retry: &Arc<Request>,
+        about: &Replay,
+    ) -> Result<Value, DeriveError> {
+        // A stream's own body is empty, so this is also the call for its head.
+        let adapted = plugin.adapt(retry, self.answer, about).await?;
+        let mut json = json!({});
+        if let Some(headers) = &adapted.headers {
+            json["headers"] = header_lines(headers);
+        }
+        let Some(stream) = self.stream else {
+            let original = self.answer.body.as_deref().unwrap_or_default();
+            json["body"] = sent(original, &adapted.message).unwrap_or_default().into();
+            return Ok(json);
+        };
+        let mut messages = Vec::new();
+        for message in stream {
+            let adapted = plugin.adapt(retry, &self.message(message), about).await?;
+            messages.extend(sent(message, &adapted.message));
+        }
+        json["messages"] = messages.into();
+        Ok(json)
+    }
+}
+
+/// For example `store (last) [state=booked]`.
+fn meaning(said: &Interpretation) -> String {
+    let last = if said.is_last { " (last)" } else { "" };
+    let attributes = said.attributes.iter().map(|(name, value)| format!(" [{name}={value}]"));
+    format!("{}{last}{}", meaning_name(said.meaning), attributes.collect::<String>())
+}
+
+/// `None` for a message that is left out.
+fn sent(original: &[u8], adapted: &AdaptedMessage) -> Option<String> {
+    match adapted {
+        AdaptedMessage::Unchanged => Some(text_or_base64(original)),
+        AdaptedMessage::Replaced(bytes) => Some(text_or_base64(bytes)),
+        AdaptedMessage::Dropped => None,
+    }
+}
