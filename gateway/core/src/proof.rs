@@ -96,6 +96,14 @@ proofs! {
         sees: "The route's `settle.plugin` says `release`.",
         assumes: "The plugin reads the answers of your API correctly.",
     }
+    RpcStatus "rpc-status" {
+        sees: "gRPC or Connect: before any message, the status is PERMISSION_DENIED, RESOURCE_EXHAUSTED, UNIMPLEMENTED or UNAUTHENTICATED; or UNAVAILABLE with a pushback that asks for a retry.",
+        assumes: "Your API uses these statuses only to refuse a call. A server also says RESOURCE_EXHAUSTED if its answer is over its own size limit. If that can happen, list it in `settle.unknown`.",
+    }
+    Protocol "protocol" {
+        sees: "The route's protocol plugin says `release`: for example to JSON-RPC's \"method not found\", or to MCP's `input_required`.",
+        assumes: "The server follows the protocol. An MCP tool asks for input before it changes anything.",
+    }
     PersistedQuery "persisted-query" {
         sees: "A GraphQL request names a persisted document. The server does not know it, or answers 400 without `data`. Or the document is not listed in `mutations`, and the status is not 400, 408 or 5xx.",
         assumes: "The server answers without `data` only before it executes, as the GraphQL specification requires. A document that is not listed is a query.",

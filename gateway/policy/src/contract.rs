@@ -27,6 +27,7 @@ pub const ROUTE_REFUSALS: &[&str] = &[
     "body-incomplete",
     "body-timeout",
     "body-too-large",
+    "client-stream",
     "first-sent-out-of-range",
     "forbidden",
     "in-progress",

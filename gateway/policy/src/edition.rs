@@ -42,6 +42,14 @@ const DEFAULTS: &[Row] = &[
         applies: is_guarded,
         effect: "a 503 or 408 frees the key only with evidence such as `Retry-After`, because timeouts give these statuses while the work goes on",
     },
+    Row {
+        since: Edition::Second,
+        table: "route",
+        field: "stream.client_streams",
+        value: r#""refuse""#,
+        applies: is_guarded,
+        effect: "a gRPC call with a key in which the client streams is refused at once, and not buffered",
+    },
 ];
 
 /// One default of an edition.

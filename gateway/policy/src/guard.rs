@@ -14,6 +14,7 @@ use crate::headers::ReplayDrop;
 use crate::key_rule::{FingerprintRule, Overlap, ScopeSource};
 use crate::probe::Probe;
 use crate::settle::SettleTable;
+use crate::stream::StreamSettings;
 
 /// The validated settings of a route that has `key`.
 #[derive(Debug, PartialEq, Eq)]
@@ -45,6 +46,8 @@ pub struct Guard {
     pub answer_within: Option<Duration>,
     /// What a duplicate gets while the first request is running.
     pub in_flight: InFlight,
+    /// Whether `in_flight` is set explicitly. If not, gRPC calls wait.
+    pub in_flight_is_set: bool,
     /// The status of the "in progress" response.
     pub in_flight_status: u16,
     /// What each status of the upstream means.
@@ -69,6 +72,8 @@ pub struct Guard {
     pub max_body: usize,
     /// The largest response that is stored, in bytes.
     pub max_answer: usize,
+    /// The settings for streams.
+    pub stream: StreamSettings,
     /// The headers of a stored response that a replay omits.
     pub replay_drop: ReplayDrop,
     /// Enforcing or shadow mode.

@@ -2,9 +2,11 @@
 
 use oncegate_config::form::Form;
 use oncegate_config::reader::{Node, Read};
-use oncegate_config::scalar::whole_number;
+use oncegate_config::scalar::{choice, whole_number};
 pub use oncegate_core::{Judgement, Meaning, Proof};
 use serde_json::json;
+
+use crate::rpc_status::RpcStatus;
 
 /// A status or a class of them, as a route writes it: `503` or `"5xx"`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,6 +23,23 @@ impl StatusPattern {
         match self {
             Self::Code(code) => code == status,
             Self::Class(class) => class == status / 100,
+        }
+    }
+}
+
+/// An entry of the lists in `settle`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StatusEntry {
+    Http(StatusPattern),
+    Rpc(RpcStatus),
+}
+
+impl StatusEntry {
+    /// Whether the entry matches `status`, or is equivalent to it.
+    pub(crate) fn covers(self, status: u16) -> bool {
+        match self {
+            Self::Http(pattern) => pattern.covers(status),
+            Self::Rpc(rpc) => rpc.http() == status,
         }
     }
 }
@@ -64,6 +83,7 @@ pub struct Evidence {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SettleTable {
     configured: Vec<(StatusPattern, Meaning)>,
+    pub(crate) named: Vec<(RpcStatus, Meaning)>,
     /// The name of a plugin that is called before this table is used.
     pub plugin: Option<String>,
     /// Whether final responses are stored. If not, a completed operation leaves a tombstone.
@@ -78,7 +98,7 @@ impl SettleTable {
     pub fn new(mut configured: Vec<(StatusPattern, Meaning)>, keep: bool) -> Self {
         // Codes sort before classes, which is the order of precedence.
         configured.sort_by_key(|(pattern, _)| *pattern);
-        Self { configured, plugin: None, keep, require_evidence: false }
+        Self { configured, named: Vec::new(), plugin: None, keep, require_evidence: false }
     }
 
     /// The meaning of `status` in a response from the service. Interim and undefined statuses are
@@ -106,6 +126,23 @@ impl SettleTable {
                 Judgement::Release(Proof::ProxyAnswer)
             }
             Some(Delivery::NotSent) | None => judgement,
+        }
+    }
+
+    /// The meaning of a status of gRPC or Connect. Unless the route names it, it counts like its HTTP
+    /// equivalent. CANCELLED is unknown, because the work may have been done by then.
+    pub fn judge_rpc(&self, status: RpcStatus, evidence: Evidence) -> Judgement {
+        if let Some((_, meaning)) = self.named.iter().find(|(named, _)| *named == status) {
+            return Judgement::of(*meaning, Proof::RouteStatus);
+        }
+        match self.judge(status.http(), evidence) {
+            _ if status == RpcStatus::CANCELLED => Judgement::Unknown,
+            Judgement::Release(Proof::DefaultStatus | Proof::RetryAfter) => {
+                Judgement::Release(Proof::RpcStatus)
+            }
+            judgement @ (Judgement::Store | Judgement::Release(_) | Judgement::Unknown) => {
+                judgement
+            }
         }
     }
 
@@ -157,6 +194,26 @@ impl Read for StatusPattern {
         let code = json!({ "type": "integer", "minimum": 200, "maximum": 599 });
         let class = Form::choice(&["2xx", "3xx", "4xx", "5xx"]);
         Form::new("status", code).or(class).called("status or class").plural("statuses and classes")
+    }
+}
+
+impl Read for StatusEntry {
+    fn read(node: &Node<'_>) -> Option<Self> {
+        let is_name = |text: &&str| text.starts_with(|first: char| first.is_ascii_alphabetic());
+        match node.value.as_str().filter(is_name) {
+            Some(_) => {
+                let named: Vec<_> =
+                    RpcStatus::all().map(|rpc| (rpc.name(), Self::Rpc(rpc))).collect();
+                choice(node, &named, ", or an HTTP status")
+            }
+            None => StatusPattern::read(node).map(Self::Http),
+        }
+    }
+
+    fn form() -> Form {
+        let names: Vec<&str> = RpcStatus::all().map(RpcStatus::name).collect();
+        let form = StatusPattern::form().or(Form::choice(&names));
+        form.called("status or class").plural("statuses and classes")
     }
 }
 
@@ -234,6 +291,25 @@ mod tests {
         }
         assert_eq!(strict.judge(429, none), Judgement::Release(Proof::DefaultStatus));
         assert_eq!(strict.judge(500, retry), Judgement::Unknown);
+    }
+
+    #[test]
+    fn a_grpc_status_counts_like_its_http_equivalent_unless_the_route_names_it() {
+        let with_meaning = |table: &SettleTable, meaning| {
+            let evidence = Evidence { may_be_timeout: true, ..Evidence::default() };
+            let statuses = RpcStatus::all();
+            let found =
+                statuses.filter(|status| table.judge_rpc(*status, evidence).meaning() == meaning);
+            found.map(RpcStatus::name).collect::<Vec<_>>().join(" ")
+        };
+        let usual = SettleTable::new(Vec::new(), true);
+        let free = "PERMISSION_DENIED RESOURCE_EXHAUSTED UNIMPLEMENTED UNAUTHENTICATED";
+        assert_eq!(with_meaning(&usual, Release), free);
+        let unknown = "CANCELLED UNKNOWN DEADLINE_EXCEEDED INTERNAL UNAVAILABLE DATA_LOSS";
+        assert_eq!(with_meaning(&usual, Unknown), unknown);
+        let mut own = SettleTable::new(vec![(Class(4), Store), (Code(409), Release)], true);
+        own.named = vec![(RpcStatus::ALREADY_EXISTS, Store), (RpcStatus::UNAVAILABLE, Release)];
+        assert_eq!(with_meaning(&own, Release), "ABORTED UNIMPLEMENTED UNAVAILABLE");
     }
 
     #[test]

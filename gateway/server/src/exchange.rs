@@ -6,7 +6,8 @@
 //! `route -> body -> derive -> reserve -> forward -> record -> respond`
 //!
 //! `authenticate` runs before and after *body*. `lookup` lists the records that a request may have.
-//! `protocol` holds all that is specific to an application protocol.
+//! `stream` runs *record* at the end of an answer that flows to the client. `protocol` holds all that is
+//! specific to an application protocol, and `present` writes refusals and replays in it.
 //!
 //! Up to *derive*, the work is dropped if the client disconnects, and nothing is reserved. From
 //! *reserve* on it continues without the client, so a disconnect neither leaks a reservation nor
@@ -27,6 +28,7 @@ mod pass;
 #[cfg(test)]
 mod path_tests;
 mod permit;
+mod present;
 mod probe;
 mod protocol;
 mod record;
@@ -40,6 +42,7 @@ mod shadow;
 mod simulation;
 mod stage;
 mod stored_answer;
+mod stream;
 mod telemetry;
 mod untrusted_proxy;
 
@@ -56,12 +59,13 @@ pub(crate) use self::body::view_of;
 use self::completion::CompletionGuard;
 use self::contract::ContractRequest;
 use self::cors::CorsRequest;
+use self::forward::Forwarded;
 pub(crate) use self::identity::{
     Compat, Derivation, DerivationSettings, NoKey, PluginCall, PluginOutput, derivation_of,
     fingerprint_parts, retention_of, run_plugins,
 };
 pub(crate) use self::lookup::identities_for_key;
-use self::protocol::Protocol;
+use self::present::RpcRequest;
 use self::reply::Reply;
 use self::route::Routing;
 pub(crate) use self::route::{canonicalise, host_name};
@@ -76,13 +80,16 @@ pub(crate) async fn exchange(gateway: Arc<Gateway>, request: Request<Body>) -> R
     let completion = CompletionGuard::new(gateway, &request);
     let gateway = &completion.gateway;
     let cors = CorsRequest::of(&request);
+    let rpc = RpcRequest::of(request.headers());
     let mut contract = None;
     let served = AssertUnwindSafe(serve(Arc::clone(gateway), request, &completion, &mut contract));
     let served = served.catch_unwind().await;
-    let route = completion.telemetry.route();
-    let mut reply = served.unwrap_or_else(|_panic| {
-        Reply::problem(gateway, route.map(|route| &**route), &Protocol::Http, &Problem::Internal)
-    });
+    let route = completion.telemetry.route().map(|route| &**route);
+    let mut reply =
+        served.unwrap_or_else(|_panic| Reply::problem(gateway, route, None, &Problem::Internal));
+    if present::is_needed(rpc.as_ref(), &reply) {
+        reply = Box::pin(present::present(gateway, route, rpc, reply)).await;
+    }
     if let Some(cors) = cors {
         let key_header = route.and_then(|route| route.guard.as_ref()?.forward_as.as_ref());
         reply = Box::pin(cors.allow(gateway, key_header, reply)).await;
@@ -142,19 +149,26 @@ async fn execute(keyed: Box<Keyed>) -> Result<Reply, Exit> {
     let telemetry = Arc::clone(&keyed.buffered.context.telemetry);
     let reserved = telemetry.timed(TimedStep::Reserve, pin!(reserve::reserve(keyed))).await?;
     reached(Step::Reserved);
-    let dispatched = telemetry.timed(TimedStep::Forward, pin!(forward::forward(reserved))).await?;
+    let forwarded = telemetry.timed(TimedStep::Forward, pin!(forward::forward(reserved))).await?;
     reached(Step::Answered);
+    let dispatched = match forwarded {
+        Forwarded::Ended(dispatched) => dispatched,
+        Forwarded::Stream(permit, keyed, response) => {
+            return Ok(stream::begin(permit, keyed, *response));
+        }
+    };
     let recorded = telemetry.timed(TimedStep::Record, pin!(record::record(dispatched))).await;
     reached(Step::Recorded);
     Ok(respond::fresh(recorded))
 }
 
 impl Exit {
-    /// The reply for an early exit. [`Exit::Unprotected`] gets it from the upstream.
+    /// The reply for an early exit. An unprotected request gets it from the upstream.
     pub(crate) async fn reply(self) -> Reply {
         match self {
             Self::Answer(reply) => *reply,
             Self::Unprotected(buffered, why) => Box::pin(pass::unprotected(*buffered, why)).await,
+            Self::Streamed(request, why) => Box::pin(pass::unprotected_stream(*request, why)).await,
         }
     }
 }

@@ -7,7 +7,9 @@ use std::time::SystemTime;
 
 use arc_swap::ArcSwap;
 use ipnet::IpNet;
+use oncegate_core::Operation;
 use oncegate_http::upstream::UpstreamClient;
+use oncegate_plugin_host::DeriveError;
 use oncegate_policy::{ProblemSettings, Settings};
 use oncegate_store::Store;
 use tokio::sync::{mpsc, oneshot};
@@ -25,6 +27,7 @@ use crate::generation::Generation;
 use crate::history_state::History;
 use crate::in_flight::InFlightCache;
 use crate::ledger::Ledger;
+use crate::live::LiveStreams;
 use crate::metered::MeteredStore;
 use crate::metrics::Metrics;
 use crate::misuse_detector::MisuseDetector;
@@ -68,6 +71,8 @@ pub(crate) struct Gateway {
     pub(crate) in_flight: InFlightCache,
     /// Duplicates that wait for a running execution.
     pub(crate) waiters: Arc<Waiters>,
+    /// Running streams, and their readers at other gateways.
+    pub(crate) streams: LiveStreams,
     /// The log of resolutions and other admin actions.
     pub(crate) audit: Audit,
     /// Unknown keys that are being probed.
@@ -129,6 +134,7 @@ impl Gateway {
             access_log: None,
             in_flight: InFlightCache::default(),
             waiters: Arc::default(),
+            streams: LiveStreams::default(),
             audit: Audit::new(settings.admin.audit_log.clone()),
             probes: ProbeTable::default(),
             store_place: settings.store.url.place(),
@@ -161,6 +167,20 @@ impl Gateway {
             log.write(&decision.line(number));
         }
         self.decisions.remember(number, decision);
+    }
+
+    /// Counts and logs the failure of a plugin.
+    pub(crate) fn plugin_failed(&self, operation: &Operation, name: &str, error: &DeriveError) {
+        self.metrics.plugin_failed(name, error.code());
+        // Logs and `RUST_LOG` filters depend on this target.
+        tracing::warn!(
+            target: "oncegate_server::exchange::stage",
+            plugin = %name,
+            %operation,
+            reason = error.code(),
+            %error,
+            "a plugin failed"
+        );
     }
 
     /// Runs `work` in a task that the drain waits for. At the drain deadline it is dropped, and its

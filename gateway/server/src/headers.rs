@@ -40,9 +40,9 @@ pub(crate) fn trace_of(answer: &Answer) -> Option<&str> {
     std::str::from_utf8(value).ok()
 }
 
-/// Whether this header exists only in records, and is never sent.
+/// Whether this line of a stored answer is no header of its replays.
 pub(crate) fn is_record_metadata(name: &str) -> bool {
-    [TRACE.as_str(), REASON.as_str()].contains(&name)
+    name.contains(':') || [TRACE.as_str(), REASON.as_str()].contains(&name)
 }
 
 pub(crate) fn is_gateway_only(name: &HeaderName) -> bool {

@@ -48,6 +48,11 @@ impl InFlightCache {
         InFlightGuard { cache: self, identity }
     }
 
+    /// Whether this gateway is waiting for the upstream's answer to this operation.
+    pub(crate) fn contains(&self, identity: &Identity) -> bool {
+        self.shard(identity).contains_key(identity)
+    }
+
     /// Keeps the store's verdict on a request, if that is "busy" and the same request runs here.
     pub(crate) fn remember(
         &self,

@@ -18,6 +18,7 @@ mod exchange;
 pub mod explain;
 mod failpoint;
 mod fingerprint;
+mod framing;
 mod frozen;
 #[cfg(test)]
 mod fuzz;
@@ -28,6 +29,7 @@ mod history;
 mod history_state;
 mod in_flight;
 mod ledger;
+mod live;
 mod metered;
 mod metrics;
 mod misuse_detector;

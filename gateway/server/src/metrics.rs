@@ -124,6 +124,8 @@ metrics! {
     reloads: Labelled<Counter, 1> = "reloads" ["result"], "Policy reloads by result";
     resolutions: Labelled<Counter, 2> = "resolutions" ["outcome", "source"], "Keys that were resolved or forgotten, by outcome and by who did it";
     probes: Labelled<Counter, 2> = "probes" ["operation", "result"], "Questions to upstreams about unknown keys, by operation and what they came to";
+    streams: Labelled<Counter, 2> = "streams" ["operation", "end"], "Streams on guarded routes, by operation and how they ended";
+    pub(crate) streams_running: Gauge = "streams_running" [], "Streams whose record is not settled yet";
     renewals: Counter = "lease_renewals" [], "Leases renewed for slow upstream calls";
     pub(crate) reservations_held: Gauge = "reservations_held" [], "Reservations taken and not yet ended";
     open_connections: Gauge = "connections" [], "Open client connections";
@@ -229,6 +231,10 @@ impl Metrics {
         self.resolutions.of([outcome, source]).inc();
     }
 
+    pub(crate) fn stream_ended(&self, operation: &str, end: &'static str) {
+        self.streams.of([operation, end]).inc();
+    }
+
     pub(crate) fn lease_renewed(&self) {
         self.renewals.inc();
     }
@@ -274,6 +280,7 @@ mod tests {
             labelled.of(["-"; 2]);
         }
         metrics.unguarded_keys.of(["-"]);
+        metrics.streams.of(["-"; 2]);
         metrics.request_duration.of(["-"]);
         metrics.step_duration.of("-", TimedStep::Body);
         for labelled in [&metrics.plugin_duration, &metrics.store_duration] {

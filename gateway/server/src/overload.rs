@@ -75,8 +75,45 @@ impl Overload {
         self.counted(body, bytes)
     }
 
+    /// An empty charge for the buffer of a stream.
+    pub(crate) fn stream_charge(&self) -> StreamCharge {
+        StreamCharge { bytes: 0, budget: Arc::clone(&self.answers) }
+    }
+
     fn counted(&self, body: impl AsRef<[u8]> + Send + 'static, bytes: usize) -> Bytes {
         Bytes::from_owner(CountedBody { body, bytes, budget: Arc::clone(&self.answers) })
+    }
+}
+
+/// The memory of one stream in the budget for answers. Dropping it refunds the budget.
+#[derive(Debug)]
+pub(crate) struct StreamCharge {
+    bytes: usize,
+    budget: Arc<Budget>,
+}
+
+impl StreamCharge {
+    /// Raises the charge, unless that fills more than three quarters of the budget. Streams last long, and
+    /// must leave room for other answers.
+    pub(crate) fn try_set(&mut self, bytes: usize) -> bool {
+        let fits =
+            self.budget.take_within(bytes.saturating_sub(self.bytes), self.budget.limit / 4 * 3);
+        if fits {
+            self.bytes = self.bytes.max(bytes);
+        }
+        fits
+    }
+
+    /// Sets the charge, even beyond the limit.
+    pub(crate) fn set(&mut self, bytes: usize) {
+        let before = std::mem::replace(&mut self.bytes, bytes);
+        self.budget.taken.fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
+    }
+}
+
+impl Drop for StreamCharge {
+    fn drop(&mut self) {
+        self.set(0);
     }
 }
 
@@ -116,7 +153,11 @@ impl Budget {
     }
 
     fn take(&self, bytes: usize) -> bool {
-        let more = |taken: usize| taken.checked_add(bytes).filter(|taken| *taken <= self.limit);
+        self.take_within(bytes, self.limit)
+    }
+
+    fn take_within(&self, bytes: usize, limit: usize) -> bool {
+        let more = |taken: usize| taken.checked_add(bytes).filter(|taken| *taken <= limit);
         self.taken.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more).is_ok()
     }
 }
@@ -169,8 +210,13 @@ impl Drop for BodyBuffer {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
+
+    /// A charge in a budget of its own.
+    pub(crate) fn stream_charge(limit: usize) -> StreamCharge {
+        StreamCharge { bytes: 0, budget: Arc::new(Budget { limit, taken: AtomicUsize::new(0) }) }
+    }
 
     fn overload(max_running: usize, max_waiting: usize, body_memory: usize) -> Overload {
         Overload::new(&settings::Overload {

@@ -14,7 +14,7 @@ use http::{HeaderValue, Response, StatusCode, header};
 use oncegate_core::UnknownReason;
 use oncegate_http::listener::{ConnectionMetrics, HeadLimit, LastAnswer, Refusal, RefusalHandler};
 use oncegate_http::upstream::Unreachable;
-use oncegate_plugin_host::{DeriveError, Refusal as PluginRefusal};
+use oncegate_plugin_host::{DeriveError, GatewayRefusal, Refusal as PluginRefusal};
 use oncegate_policy::{ProblemSettings, Route};
 
 use self::form::ProblemFields;
@@ -78,6 +78,8 @@ pub(crate) enum Problem {
     PluginRefused(PluginRefusal),
     /// `CONNECT`, or `Upgrade` on a guarded route.
     UpgradeRefused,
+    /// A call with a key in which the client streams.
+    ClientStream,
     /// The request came as TLS early data, which an attacker can replay.
     TooEarly,
     /// No route matches.
@@ -152,6 +154,24 @@ impl Problem {
                 | Self::ExpectationFailed
                 | Self::UpgradeRefused
         )
+    }
+
+    /// What the client may do next.
+    pub(crate) fn retry(&self) -> Retry {
+        self.row().retry
+    }
+
+    /// The problem as a protocol gets it, to write it in its own form.
+    pub(crate) fn for_protocol(&self, route: Option<&Route>) -> GatewayRefusal {
+        let described = self.describe(route.and_then(|route| route.contract.as_ref()));
+        GatewayRefusal {
+            status: described.status,
+            code: described.code.into(),
+            title: described.title.into(),
+            detail: described.detail.into(),
+            retry: described.retry.as_str().into(),
+            retry_after: described.retry_after,
+        }
     }
 
     /// Title and detail, for people.

@@ -22,7 +22,8 @@ use crate::json::JsonPointer;
 use crate::method::Method;
 use crate::pattern::PathPattern;
 use crate::problem_form::ProblemForm;
-use crate::settle::StatusPattern;
+use crate::settle::StatusEntry;
+use crate::stream::StreamDocument;
 
 table! {
     /// `[[route]]`
@@ -116,7 +117,7 @@ table! {
         /// first one's answer if it comes in time. It waits without polling, also when the first one runs
         /// in another gateway. If that one died, this is noticed when its lease is over. At most 100
         /// requests wait for one key and 10,000 in one gateway; more are answered at once. Edition 2 waits
-        /// for 30 seconds by default.
+        /// for 30 seconds by default, and so do gRPC calls. A waiting request joins a running stream.
         "in_flight" => in_flight: InFlight {
             default "conflict";
             see "[Editions](#editions)";
@@ -127,7 +128,7 @@ table! {
             default 409;
             among [409, 423, 425, 429];
         },
-        /// What the statuses of the upstream mean.
+        /// What the statuses of the upstream mean. Those of gRPC and Connect go by name: `"ABORTED"`.
         "settle" => settle: SettleDocument {
             absent "[the usual meanings](headers-and-errors.md#what-an-answer-means)";
             example { "release": [409], "store": [500] };
@@ -169,6 +170,11 @@ table! {
         "max_answer" => max_answer: Size {
             default "1MiB";
             from "1B" to "64MiB";
+        },
+        /// Answers that flow to the client piece by piece.
+        "stream" => stream: StreamDocument {
+            default { "answers": "by-type" };
+            see "[Streams](../guide/streams.md)";
         },
         /// Further headers that a replay leaves out. One `*` stands for any text.
         "replay_drop" => replay_drop: List<HeaderPattern> {
@@ -364,17 +370,17 @@ table! {
     /// `settle = { … }` of a route
     SettleDocument {
         /// Final: the answer is kept and replayed.
-        "store" => store: List<At<StatusPattern>> {
+        "store" => store: List<At<StatusEntry>> {
             default [];
             example [404];
         },
         /// Not executed: the key is free again.
-        "release" => release: List<At<StatusPattern>> {
+        "release" => release: List<At<StatusEntry>> {
             default [];
             example [409];
         },
         /// It may have run.
-        "unknown" => unknown: List<At<StatusPattern>> {
+        "unknown" => unknown: List<At<StatusEntry>> {
             default [];
             example ["5xx"];
         },

@@ -294,6 +294,7 @@ fn compare_all(values: &[Value]) -> usize {
         compare::<VerifyDocument>,
         compare::<RouteDocument>,
         compare::<AfterRetentionDocument>,
+        compare::<crate::stream::StreamDocument>,
         compare::<MatchDocument>,
         compare::<FingerprintDocument>,
         compare::<ScopeDocument>,

@@ -49,6 +49,7 @@ pub(super) fn guard(
         expired_status,
         lease: document.lease.value,
         answer_within: document.answer_within.value(),
+        in_flight_is_set: !document.in_flight.is_absent(),
         in_flight: document.in_flight.value,
         in_flight_status: document.in_flight_status.value,
         settle: settle(document.settle.value(), on_unknown, references, report),
@@ -63,6 +64,7 @@ pub(super) fn guard(
         two_phase: document.two_phase.value,
         max_body: document.max_body.value.0,
         max_answer: document.max_answer.value.0,
+        stream: document.stream.value.into(),
         replay_drop: ReplayDrop::new(
             document.replay_drop.value.items,
             document.replay_keep.value.items.into_iter().map(|header| header.0).collect(),

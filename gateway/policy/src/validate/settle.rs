@@ -6,7 +6,7 @@ use oncegate_core::{OnUnknown, may_release};
 use super::references::References;
 use crate::document::route::SettleDocument;
 use crate::exceptions::FAILURE_AFTER_EXECUTION;
-use crate::settle::{Meaning, SettleTable, StatusPattern};
+use crate::settle::{Meaning, SettleTable, StatusEntry};
 
 pub(super) fn settle(
     document: Option<SettleDocument>,
@@ -20,7 +20,7 @@ pub(super) fn settle(
         (document.release, "release", Meaning::Release),
         (document.unknown, "unknown", Meaning::Unknown),
     ];
-    let mut configured: Vec<(StatusPattern, Meaning)> = Vec::new();
+    let mut configured: Vec<(StatusEntry, Meaning)> = Vec::new();
     let mut list_names: Vec<&str> = Vec::new();
     for (list, name, meaning) in lists {
         for entry in list.value.items {
@@ -43,7 +43,15 @@ pub(super) fn settle(
         }
     }
     let plugin = document.plugin.value().map(|name| references.plugin(name, report));
-    let mut table = SettleTable::new(configured, document.keep.value);
+    let (mut patterns, mut named) = (Vec::new(), Vec::new());
+    for (entry, meaning) in configured {
+        match entry {
+            StatusEntry::Http(pattern) => patterns.push((pattern, meaning)),
+            StatusEntry::Rpc(status) => named.push((status, meaning)),
+        }
+    }
+    let mut table = SettleTable::new(patterns, document.keep.value);
+    table.named = named;
     table.plugin = plugin;
     table.require_evidence = document.require_evidence.value;
     table
@@ -52,7 +60,7 @@ pub(super) fn settle(
 /// `release` means "not executed". That is false for a success, and for a redirect that clients
 /// follow with GET, which is how a form's POST succeeds. For 500, 502 and 504 it is doubtful.
 fn check_release(
-    entry: &At<StatusPattern>,
+    entry: &At<StatusEntry>,
     meaning: Meaning,
     on_unknown: OnUnknown,
     report: &Report,

@@ -1,108 +1,62 @@
 //! Step 2: read the whole body, up to the route's limit, before anything is reserved.
 
-use std::sync::Arc;
-use std::time::Duration;
+mod call;
+mod reader;
 
-use axum::body::Body;
 use bytes::Bytes;
-use futures::FutureExt;
-use http::header;
-use http_body_util::BodyExt;
-use oncegate_http::errors::chain;
+use http::request::Parts;
 use oncegate_http::headers::host_of;
 use oncegate_http::hops::scheme_of;
 use oncegate_plugin_host as plugin_host;
-use tokio::time::{Instant, timeout_at};
 
+pub(super) use self::reader::{BodyReader, Stop, prepend};
 use super::authenticate::Caller;
 use super::context::Context;
-use super::forward::prepend;
-use super::stage::{Buffered, Exit, Routed};
-use crate::body_timeout::BodyDeadline;
-use crate::problem::Problem;
+use super::stage::{Buffered, Exit, Routed, Unguarded};
 
-/// Reads the body. Above the limit the answer is 413, with or without `Content-Length`. Trailers
-/// are dropped: they could smuggle a second key past the plugins.
+/// Reads the body. Above the limit the answer is 413, with or without `Content-Length`.
 pub(crate) async fn buffer(routed: Routed, caller: Caller) -> Result<Buffered, Exit> {
     let Routed { context, mut parts, params, body } = routed;
-    let body = match read(&context, &parts, body).await {
-        Ok(body) => body,
-        Err(BodyError { why, .. }) => return Err(context.problem(&why).into()),
+    let mut reader = BodyReader::new(&context, &parts, body);
+    let body = match read(&context, &parts, &params, &caller, &mut reader).await {
+        Ok(()) => reader.into_bytes(),
+        Err(Stop::Refused(problem)) => return Err(context.problem(&problem).into()),
+        Err(Stop::Unprotected(why)) => {
+            let request = Unguarded { context, parts, body: reader.into_body() };
+            return Err(Exit::Streamed(Box::new(request), why));
+        }
     };
     let Caller { principal, former } = caller;
     let mut view = headless_view_of(context.operation().as_str(), &parts, params, principal, body);
     // The headers stay in the view until the request is sent. See `Buffered::take_headers`.
     view.headers = std::mem::take(&mut parts.headers);
-    let view = Arc::new(context.traced(view));
+    let view = context.adopt(view);
     let capture = context.start_capture(&view);
     Ok(Buffered { view, context, parts, former, capture })
 }
 
-/// A body that could not be read to its end.
-pub(super) struct BodyError {
-    pub(super) why: Problem,
-    /// The body from its first byte, with the rest still streaming. `None` if the client aborted.
-    pub(super) body: Option<Body>,
-}
-
-/// Reads a body within the route's size limit, the memory budget and the timeouts.
+/// Reads to the end of the body.
 pub(super) async fn read(
     context: &Context,
-    parts: &http::request::Parts,
-    mut body: Body,
-) -> Result<Bytes, BodyError> {
-    let (gateway, limit) = (&context.gateway, context.guard().max_body);
-    let declared = declared_length(parts);
-    if declared.is_some_and(|declared| declared > limit as u64) {
-        return Err(BodyError { why: Problem::BodyTooLarge(limit), body: Some(body) });
+    parts: &Parts,
+    params: &[(String, String)],
+    caller: &Caller,
+    reader: &mut BodyReader,
+) -> Result<(), Stop> {
+    if let Some(envelope) = context.protocol().envelope() {
+        let operation = context.operation().as_str();
+        let view_with =
+            |body| view_of(operation, parts, params.to_vec(), caller.principal.clone(), body);
+        return Box::pin(call::read(context, envelope, reader, view_with)).await;
     }
-    let mut buffer = gateway.overload.body(declared.and_then(|bytes| bytes.try_into().ok()));
-    let mut deadline = BodyDeadline::new(gateway.body_timeouts);
-    loop {
-        // A small body usually arrives with the head. Poll once first, to avoid a timer.
-        let (frame, waited) = match body.frame().now_or_never() {
-            Some(frame) => (Ok(frame), Duration::ZERO),
-            None => {
-                let started = Instant::now();
-                let until = deadline.until(started, buffer.len());
-                (timeout_at(until, body.frame()).await, started.elapsed())
-            }
-        };
-        let frame = match frame {
-            Ok(Some(Ok(frame))) => frame,
-            Ok(Some(Err(error))) => return Err(BodyError { why: incomplete(&error), body: None }),
-            Ok(None) => return Ok(buffer.into_bytes()),
-            Err(_elapsed) => {
-                let body = Some(prepend(buffer.into_bytes(), body));
-                return Err(BodyError { why: Problem::BodyTimeout, body });
-            }
-        };
-        let Ok(data) = frame.into_data() else { continue };
-        let refusal = if data.len() > limit - buffer.len() {
-            Some(Problem::BodyTooLarge(limit))
-        } else {
-            (!buffer.add(&data)).then_some(Problem::Overloaded)
-        };
-        if let Some(why) = refusal {
-            let body = Some(prepend(buffer.into_bytes(), prepend(data, body)));
-            return Err(BodyError { why, body });
-        }
-        deadline.received(data.len(), waited);
-    }
-}
-
-fn declared_length(parts: &http::request::Parts) -> Option<u64> {
-    parts.headers.get(header::CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
-}
-
-fn incomplete(error: &dyn std::error::Error) -> Problem {
-    Problem::BodyIncomplete(format!("The request body broke off: {}.", chain(error)))
+    while !reader.advance().await? {}
+    Ok(())
 }
 
 /// The request as plugins see it.
 pub(crate) fn view_of(
     route: &str,
-    parts: &http::request::Parts,
+    parts: &Parts,
     params: Vec<(String, String)>,
     principal: Option<String>,
     body: Bytes,
@@ -114,7 +68,7 @@ pub(crate) fn view_of(
 /// As [`view_of`], without the headers.
 fn headless_view_of(
     route: &str,
-    parts: &http::request::Parts,
+    parts: &Parts,
     params: Vec<(String, String)>,
     principal: Option<String>,
     body: Bytes,

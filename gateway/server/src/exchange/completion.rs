@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use axum::body::Body;
 use http::{Method, Request, Response};
 
-use super::reply::{Reply, ShadowOutcome};
+use super::reply::{LateOutcome, Reply};
 use super::telemetry::Telemetry;
 use crate::decision::Decision;
 use crate::gateway::Gateway;
@@ -33,12 +33,11 @@ struct Completion {
 }
 
 impl Completion {
-    /// Applies the store's verdict on a shadow route. `Fresh` keeps the outcome of the upstream's
-    /// answer. The verdict is missing after a shutdown or a bug.
-    fn with_shadow_verdict(self, verdict: Option<ShadowOutcome>) -> Self {
-        match verdict {
-            Some(ShadowOutcome { outcome: Outcome::Fresh, .. }) => self,
-            Some(ShadowOutcome { outcome, reason }) => Self { outcome, reason, ..self },
+    /// `Fresh` keeps the outcome of the response. A late outcome is missing after a shutdown or a bug.
+    fn with_late_outcome(self, late: Option<LateOutcome>) -> Self {
+        match late {
+            Some(LateOutcome { outcome: Outcome::Fresh, .. }) => self,
+            Some(LateOutcome { outcome, reason }) => Self { outcome, reason, ..self },
             None => Self { outcome: Outcome::Internal, ..self },
         }
     }
@@ -58,7 +57,7 @@ impl CompletionGuard {
     /// Counts the outcome and returns the response.
     pub(crate) fn complete(mut self, reply: Reply) -> Response<Body> {
         self.is_complete = true;
-        let Reply { outcome, is_shadow, is_own: _, reason, verdict, response } = reply;
+        let Reply { outcome, is_shadow, reason, late_outcome, response, .. } = reply;
         let status = Some(response.status().as_u16());
         let completion = Completion {
             outcome,
@@ -67,13 +66,13 @@ impl CompletionGuard {
             status,
             took: self.telemetry.started.elapsed(),
         };
-        match verdict {
+        match late_outcome {
             None => self.count(&completion),
-            Some(verdict) => {
+            Some(late) => {
                 let tasks = self.gateway.tasks.clone();
-                tasks.spawn(async move {
-                    self.count(&completion.with_shadow_verdict(verdict.await.ok()))
-                });
+                tasks.spawn(
+                    async move { self.count(&completion.with_late_outcome(late.await.ok())) },
+                );
             }
         }
         *response

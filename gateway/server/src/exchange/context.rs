@@ -2,7 +2,7 @@
 
 use std::ops::Deref;
 use std::pin::Pin;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use http::HeaderName;
@@ -10,7 +10,7 @@ use oncegate_core::Operation;
 use oncegate_plugin_host as plugin_host;
 use oncegate_policy::{Guard, KeyRule, Route, ScopeSource};
 
-use super::protocol::Protocol;
+use super::protocol::{Protocol, ProtocolPlugin};
 use super::reply::Reply;
 use super::telemetry::Telemetry;
 use crate::auth::challenge;
@@ -36,7 +36,7 @@ pub(crate) struct ContextInner {
     pub(crate) generation: Arc<Generation>,
     pub(crate) route: Arc<Route>,
     pub(crate) telemetry: Arc<Telemetry>,
-    protocol: OnceLock<Protocol>,
+    protocol: Protocol,
 }
 
 impl Deref for Context {
@@ -53,14 +53,9 @@ impl Context {
         generation: Arc<Generation>,
         route: Arc<Route>,
         telemetry: Arc<Telemetry>,
+        protocol: Protocol,
     ) -> Self {
-        Self(Arc::new(ContextInner {
-            gateway,
-            generation,
-            route,
-            telemetry,
-            protocol: OnceLock::new(),
-        }))
+        Self(Arc::new(ContextInner { gateway, generation, route, telemetry, protocol }))
     }
 
     /// The guard of a guarded route.
@@ -84,14 +79,8 @@ impl Context {
         self.route.guard.as_ref()?.forward_as.as_ref()
     }
 
-    /// The protocol of the request: plain HTTP until one is set.
     pub(crate) fn protocol(&self) -> &Protocol {
-        self.protocol.get().unwrap_or(&Protocol::Http)
-    }
-
-    /// Only the first call counts. The route's own plugins run before those of an overlap.
-    pub(crate) fn set_protocol(&self, protocol: Protocol) {
-        let _ = self.protocol.set(protocol);
+        &self.protocol
     }
 
     pub(crate) fn operation(&self) -> &Operation {
@@ -117,10 +106,17 @@ impl Context {
         self.gateway.recordings.start_capture(&self.generation, &self.route, view)
     }
 
-    /// Adds the trace id to the view, for the log lines of plugins.
-    pub(crate) fn traced(&self, view: plugin_host::Request) -> plugin_host::Request {
+    /// Completes the view of a request whose body is read: adds the trace id for the log lines of
+    /// plugins, and shows it to the route's protocol plugin.
+    pub(crate) fn adopt(&self, view: plugin_host::Request) -> Arc<plugin_host::Request> {
         let trace_id = self.telemetry.trace.as_ref().and_then(Trace::id);
-        plugin_host::Request { trace_id, ..view }
+        let view = Arc::new(plugin_host::Request { trace_id, ..view });
+        if let Some(plugin) =
+            ProtocolPlugin::find(&self.gateway, &self.generation, &self.route, &view)
+        {
+            self.protocol.set_plugin(plugin);
+        }
+        view
     }
 
     /// Warns if a plugin asks for more than the route's `retention_max`.
@@ -147,15 +143,7 @@ impl Context {
 
     /// Counts and logs the failure of a plugin.
     pub(crate) fn plugin_failed(&self, name: &str, error: &plugin_host::DeriveError) {
-        self.gateway.metrics.plugin_failed(name, error.code());
-        tracing::warn!(
-            target: LOG_TARGET,
-            plugin = %name,
-            operation = %self.operation(),
-            reason = error.code(),
-            %error,
-            "a plugin failed"
-        );
+        self.gateway.plugin_failed(self.operation(), name, error);
     }
 
     /// The reply for a problem on a guarded route, with `Idempotency-Status`.
@@ -165,7 +153,7 @@ impl Context {
 
     /// The reply for a problem, without `Idempotency-Status`.
     pub(crate) fn plain_problem(&self, problem: &Problem) -> Reply {
-        Reply::problem(&self.gateway, Some(&self.route), self.protocol(), problem)
+        Reply::problem(&self.gateway, Some(&self.route), self.protocol.plugin(), problem)
     }
 
     /// Adds `WWW-Authenticate` to a 401 that lacks it.

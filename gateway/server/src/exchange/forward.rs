@@ -1,6 +1,7 @@
 //! Step 5: send the request upstream once, with its key, and classify the result by what is
 //! *known*.
 
+use std::ops::ControlFlow;
 use std::pin::{Pin, pin};
 use std::time::Duration;
 
@@ -8,28 +9,46 @@ use axum::body::Body;
 use bytes::{Bytes, BytesMut};
 use http::{HeaderMap, HeaderName, HeaderValue, Response, header};
 use http_body_util::BodyExt;
-use hyper::body::{Body as HttpBody, Frame, SizeHint};
-use oncegate_core::{DispatchVerdict, OnUnknown, TombstoneReason, UnknownReason};
+use hyper::body::Body as _;
+use oncegate_core::{DispatchVerdict, OnUnknown, UnknownReason};
 use oncegate_http::errors::chain;
 use oncegate_http::headers::{host_of, joined_cookies};
 use oncegate_http::upstream::{CallError, LeaseEnd, LossCause, ResponseBody};
-use oncegate_policy::Guard;
+use oncegate_policy::{Guard, Protocol as HttpVersion, StreamedAnswers};
 use oncegate_store::ErrorKind;
 use tokio::time::Instant;
 
+use super::body::prepend;
 use super::context::Context;
+use super::permit::Dispatched;
 use super::stage::{Buffered, CallOutcome, Called, Exit, Granted, Keyed};
 use crate::failpoint::{Step, reached};
+use crate::framing::Framing;
+use crate::framing::text::TextFormat;
 use crate::headers;
 use crate::metrics::Violation;
 use crate::problem::Problem;
 use crate::traces::UpstreamSpan;
 
-/// Checks the lease once more, sends the request, and buffers the answer if it can be stored.
-pub(crate) async fn forward(granted: Granted) -> Result<Called, Exit> {
+/// The state of the upstream call after this step.
+pub(crate) enum Forwarded {
+    Ended(Called),
+    /// The head of a stream has come.
+    Stream(Dispatched, Box<Keyed>, Box<Response<ResponseBody>>),
+}
+
+/// Checks the lease once more, sends the request, and buffers the answer unless it is a stream or too
+/// large.
+pub(crate) async fn forward(granted: Granted) -> Result<Forwarded, Exit> {
     let Granted { mut permit, mut keyed } = granted;
     let context = keyed.buffered.context.clone();
     let guard = context.guard();
+    if let Some(plugin) = context.protocol().plugin()
+        && let Err(problem) = Box::pin(plugin.remember()).await
+    {
+        permit.release().await;
+        return Err(context.problem(&problem).into());
+    }
     let mut lease_ends = permit.reservation().lease_ends.at();
     if guard.two_phase {
         let sent_at = Instant::now();
@@ -74,7 +93,10 @@ pub(crate) async fn forward(granted: Granted) -> Result<Called, Exit> {
         let timeout = pin!(permit.renewing_timeout(context.route.upstream_timeout));
         call(&context, parts, &view.body, timeout, &lease).await
     };
-    Ok(Called { permit, keyed, outcome })
+    Ok(match outcome {
+        ControlFlow::Break(outcome) => Forwarded::Ended(Called { permit, keyed, outcome }),
+        ControlFlow::Continue(response) => Forwarded::Stream(permit, keyed, response),
+    })
 }
 
 /// Sends a request to the route's upstream. With a `lease`, nothing is sent after it ends.
@@ -85,6 +107,7 @@ pub(super) async fn send(
     timeout: Pin<&mut impl Future<Output = ()>>,
     lease: Option<&LeaseEnd>,
 ) -> Result<Response<ResponseBody>, CallError> {
+    offer_trailers(context, &mut parts.headers);
     let traced = context.telemetry.start_upstream_span(parts);
     let (client, upstream) = (&context.gateway.upstream, &context.route.upstream);
     let sent = client.send_buffered(upstream, parts, body, timeout, lease).await;
@@ -92,15 +115,29 @@ pub(super) async fn send(
     sent
 }
 
-/// Sends the request and reads the answer. `timeout` covers both.
+/// Repeats the client's `TE: trailers`, which is hop-by-hop, for the upstream.
+pub(super) fn offer_trailers(context: &Context, headers: &mut HeaderMap) {
+    if context.protocol().accepts_trailers {
+        headers.insert(header::TE, HeaderValue::from_static("trailers"));
+        if context.route.upstream.protocol == HttpVersion::Http1 {
+            headers.insert(header::CONNECTION, HeaderValue::from_static("te"));
+        }
+    }
+}
+
+/// Sends the request and reads the answer. `timeout` covers both. Of a stream only the head is read, and
+/// the call continues.
 async fn call(
     context: &Context,
     parts: &mut http::request::Parts,
     body: &Bytes,
     mut timeout: Pin<&mut impl Future<Output = ()>>,
     lease: &LeaseEnd,
-) -> CallOutcome {
-    match send(context, parts, body, timeout.as_mut(), Some(lease)).await {
+) -> ControlFlow<CallOutcome, Box<Response<ResponseBody>>> {
+    ControlFlow::Break(match send(context, parts, body, timeout.as_mut(), Some(lease)).await {
+        Ok(response) if is_stream(context.guard(), &response) => {
+            return ControlFlow::Continue(Box::new(response));
+        }
         Ok(response) => tokio::select! {
             biased;
             outcome = read(response, context.guard().max_answer) => outcome,
@@ -115,7 +152,32 @@ async fn call(
             tracing::warn!(operation = %context.operation(), cause, "the upstream's answer was lost");
             CallOutcome::Ambiguous(reason_of(lost))
         }
-    }
+    })
+}
+
+/// Whether an answer flows to the client before it is stored. Only a success does: the client must learn
+/// with the head what an error means for its key.
+pub(super) fn is_stream(guard: &Guard, response: &Response<impl hyper::body::Body>) -> bool {
+    let headers = response.headers();
+    let is_by_type = || match Framing::of(headers) {
+        // gRPC has an error in the head if nothing follows.
+        Some(Framing::Envelopes(_)) => !headers.contains_key("grpc-status"),
+        Some(Framing::Text(TextFormat::Events)) => true,
+        Some(Framing::Text(TextFormat::Lines) | Framing::Opaque)
+            if !headers.contains_key(header::CONTENT_LENGTH) =>
+        {
+            true
+        }
+        // Trailers are announced for what is not known yet.
+        Some(_) | None => headers.contains_key(header::TRAILER),
+    };
+    let has_body = response.status().is_success() && !response.body().is_end_stream();
+    has_body
+        && match guard.stream.answers {
+            StreamedAnswers::ByType => is_by_type(),
+            StreamedAnswers::All => true,
+            StreamedAnswers::None => false,
+        }
 }
 
 /// The reason that is stored in the record.
@@ -127,43 +189,17 @@ pub(super) fn reason_of(lost: LossCause) -> UnknownReason {
     }
 }
 
-/// Buffers an answer of up to `limit` bytes. Any other answer is streamed, after at most `limit`
+/// Buffers an answer of up to `limit` bytes. A larger one is passed on, after at most `limit`
 /// bytes of delay.
 pub(super) async fn read(response: Response<ResponseBody>, limit: usize) -> CallOutcome {
-    let (head, body) = response.into_parts();
+    let (head, mut body) = response.into_parts();
     // Boxed to make moves cheap.
     let mut head = Box::new(head);
-    let reason = unkeepable(&head.headers, &body.size_hint(), limit);
     oncegate_http::headers::strip_from_response(&mut head.headers);
-    match reason {
-        Some(reason) => {
-            CallOutcome::Unkeepable { head, body: Body::new(body), reason, trailers: None }
-        }
-        None => collect(head, body, limit).await,
+    if body.size_hint().lower() > limit as u64 {
+        return CallOutcome::TooLarge { head, body: Body::new(body) };
     }
-}
-
-/// Why an answer cannot be stored, if its head already shows that.
-pub(super) fn unkeepable(
-    headers: &HeaderMap,
-    size: &SizeHint,
-    limit: usize,
-) -> Option<TombstoneReason> {
-    if is_event_stream(headers) {
-        Some(TombstoneReason::Streamed)
-    } else if size.lower() > limit as u64 {
-        Some(TombstoneReason::TooLarge)
-    } else {
-        headers.contains_key(header::TRAILER).then_some(TombstoneReason::Trailers)
-    }
-}
-
-async fn collect(
-    head: Box<http::response::Parts>,
-    mut body: ResponseBody,
-    limit: usize,
-) -> CallOutcome {
-    let mut buffer = BytesMut::new();
+    let (mut buffer, mut trailers) = (BytesMut::new(), None);
     while let Some(frame) = body.frame().await {
         let frame = match frame {
             Ok(frame) => frame,
@@ -174,53 +210,16 @@ async fn collect(
         };
         match frame.into_data() {
             Ok(data) if buffer.is_empty() && data.len() <= limit && body.is_end_stream() => {
-                return CallOutcome::Whole { head, body: data };
+                return CallOutcome::Whole { head, body: data, trailers };
             }
             Ok(data) => buffer.extend_from_slice(&data),
-            Err(frame) => {
-                if let Ok(trailers) = frame.into_trailers() {
-                    let body = with_trailers(buffer.freeze(), trailers.clone());
-                    let (reason, trailers) = (TombstoneReason::Trailers, Some(Box::new(trailers)));
-                    return CallOutcome::Unkeepable { head, body, reason, trailers };
-                }
-            }
+            Err(frame) => trailers = frame.into_trailers().ok().map(Box::new),
         }
         if buffer.len() > limit {
-            let body = prepend(buffer.freeze(), body);
-            return CallOutcome::Unkeepable {
-                head,
-                body,
-                reason: TombstoneReason::TooLarge,
-                trailers: None,
-            };
+            return CallOutcome::TooLarge { head, body: prepend(buffer.freeze(), body) };
         }
     }
-    CallOutcome::Whole { head, body: buffer.freeze() }
-}
-
-/// A body of `first`, followed by `rest`.
-pub(super) fn prepend<B>(first: Bytes, rest: B) -> Body
-where
-    B: HttpBody<Data = Bytes> + Send + 'static,
-    B::Error: Into<axum::BoxError>,
-{
-    use futures::StreamExt;
-    let first = futures::stream::once(async { Ok(Frame::data(first)) });
-    let rest = http_body_util::BodyStream::new(rest);
-    Body::new(http_body_util::StreamBody::new(first.chain(rest)))
-}
-
-fn with_trailers(data: Bytes, trailers: HeaderMap) -> Body {
-    let frames = [Frame::data(data), Frame::trailers(trailers)];
-    let frames = frames.map(Ok::<_, std::convert::Infallible>);
-    Body::new(http_body_util::StreamBody::new(futures::stream::iter(frames)))
-}
-
-fn is_event_stream(headers: &HeaderMap) -> bool {
-    const EVENTS: &str = "text/event-stream";
-    let value = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
-    let begin = value.and_then(|value| value.trim_start().get(..EVENTS.len()));
-    begin.is_some_and(|begin| begin.eq_ignore_ascii_case(EVENTS))
+    CallOutcome::Whole { head, body: buffer.freeze(), trailers }
 }
 
 /// Turns the head into the upstream request, in place: one length, one host and one key. Plugins
@@ -230,6 +229,7 @@ fn prepare_request(keyed: &mut Keyed, fence: Option<u64>) {
     let Buffered { context, parts, view, .. } = &mut keyed.buffered;
     // The route step has removed the other hop-by-hop headers.
     parts.headers.remove(header::EXPECT);
+    context.protocol().strip_deadline(context.guard(), &mut parts.headers);
     normalize_headers(parts);
     // Set for an empty body too, because some servers require it.
     parts.headers.insert(header::CONTENT_LENGTH, HeaderValue::from(view.body.len()));

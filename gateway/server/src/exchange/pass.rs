@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use http::request::Parts;
-use http::{HeaderMap, HeaderValue, Method, Response, header};
+use http::{HeaderValue, Method, Response, header};
 use hyper::body::Body as _;
 use oncegate_http::upstream::{CallError, LeaseRanOut, LossCause, ResponseBody};
 use oncegate_policy::{Protocol as HttpVersion, Upstream};
@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 
 use self::idle::{Activity, ActivityBody};
 use super::context::Context;
-use super::forward::{send, strip_hop_headers};
+use super::forward::{offer_trailers, send, strip_hop_headers};
 use super::reply::Reply;
 use super::stage::{Buffered, Unguarded};
 use crate::headers;
@@ -71,7 +71,6 @@ pub(crate) async fn through(unguarded: Unguarded) -> Reply {
 /// Replaces the client's hop-by-hop headers with those for the upstream connection.
 fn rebuild_hop_headers(context: &Context, parts: &mut Parts, body: &Body) {
     let is_http1 = context.route.upstream.protocol == HttpVersion::Http1;
-    let accepts_trailers = accepts_trailers(&parts.headers);
     let trailers = oncegate_http::headers::trailers_of(&parts.headers);
     let needs_content_length = body.is_end_stream() && needs_content_length(parts);
     // The framing follows from the body: a known length stays, anything else is chunked.
@@ -84,12 +83,7 @@ fn rebuild_hop_headers(context: &Context, parts: &mut Parts, body: &Body) {
         // hyper drops the body of a GET that has no framing header.
         parts.headers.insert(header::TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
     }
-    if accepts_trailers {
-        parts.headers.insert(header::TE, HeaderValue::from_static("trailers"));
-        if is_http1 {
-            parts.headers.insert(header::CONNECTION, HeaderValue::from_static("te"));
-        }
-    }
+    offer_trailers(context, &mut parts.headers);
 }
 
 /// Whether an empty body gets `Content-Length: 0`. Some servers answer 411 to a POST without it
@@ -130,6 +124,20 @@ pub(crate) async fn unprotected(mut buffered: Buffered, why: &'static str) -> Re
             context.problem(&problem_for(&upstream.name, error)).with_outcome(Outcome::Unprotected)
         }
     }
+}
+
+/// As [`unprotected`], for a request whose body is still arriving.
+pub(crate) async fn unprotected_stream(mut request: Unguarded, why: &'static str) -> Reply {
+    report_unprotected(&request.context, why);
+    if request.context.key_header().is_none() {
+        headers::strip_keys(&mut request.parts.headers);
+    }
+    let mut reply = through(request).await;
+    if !reply.is_own {
+        headers::strip_gateway_only(reply.response.headers_mut());
+        reply.reason = Some(why);
+    }
+    reply.with_outcome(Outcome::Unprotected)
 }
 
 /// Counts every such request, but limits the log rate: during an outage all requests come here.
@@ -183,12 +191,4 @@ fn streamed(
         false => Body::new(ActivityBody::with_idle_timeout(body, activity, idle)),
     };
     Response::from_parts(head, body)
-}
-
-/// Whether the client sent `TE: trailers`. Some upstreams require it.
-fn accepts_trailers(headers: &HeaderMap) -> bool {
-    let codings = headers.get_all(header::TE).iter().filter_map(|value| value.to_str().ok());
-    codings
-        .flat_map(|value| value.split(','))
-        .any(|coding| coding.trim().eq_ignore_ascii_case("trailers"))
 }

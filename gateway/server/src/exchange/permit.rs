@@ -58,6 +58,8 @@ pub(crate) struct Reservation {
     pub(crate) scope: ScopeDigest,
     /// Counts towards `overload.max_running`.
     pub(crate) slot: Option<ExecutionSlot>,
+    /// When the head of a stream came. Its body has no timeout.
+    pub(crate) streams_since: Option<Instant>,
 }
 
 /// One reserved record.
@@ -174,6 +176,14 @@ impl Gateway {
 impl Dispatched {
     pub(crate) fn reservation(&self) -> &Reservation {
         self.0.as_deref().expect("a permit holds its reservation until it is consumed")
+    }
+
+    /// The answer is a stream. It may last for hours, so it does not count as running: its client's
+    /// connection and the limits of the route bound it.
+    pub(crate) fn begin_stream(&mut self) {
+        if let Some(reservation) = &mut self.0 {
+            (reservation.slot, reservation.streams_since) = (None, Some(Instant::now()));
+        }
     }
 
     /// Changes the retention of the records.
@@ -300,13 +310,14 @@ impl Reservation {
 
     /// Restores a reservation that the store lost while its call is still running.
     async fn reassert(&self, claimed: &ClaimedRecord) -> bool {
+        let streamed_for = self.streams_since.map_or(Duration::ZERO, |since| since.elapsed());
         let event = Reassert {
             claim: claimed.claim,
             fingerprint: claimed.fingerprint,
             lease: self.lease,
             retention: claimed.retention,
             refuse_for: self.refuse_for,
-            not_after: claimed.call_ends,
+            not_after: claimed.call_ends.after(streamed_for),
         };
         match self.gateway.store.reassert(&claimed.identity, event).await {
             Ok(ReassertVerdict::Restored) => {

@@ -5,8 +5,6 @@ use std::pin::pin;
 use std::time::Duration;
 
 use axum::body::Body;
-use bytes::Bytes;
-use http::HeaderMap;
 use http::response::Parts;
 use oncegate_core::{Answer, Ending, TombstoneReason, UnknownReason};
 use oncegate_policy::Meaning;
@@ -14,7 +12,8 @@ use oncegate_policy::Meaning;
 use super::context::Context;
 use super::permit::{Dispatched, WriteResult};
 use super::probe;
-use super::settle::{self, Disposition};
+use super::protocol::with_trailers;
+use super::settle::{self, Disposition, UpstreamAnswer};
 use super::stage::{Buffered, CallOutcome, Called, Recorded, ReplyContent};
 use super::stored_answer::to_stored;
 use crate::headers;
@@ -43,17 +42,24 @@ pub(crate) async fn record(called: Called) -> Recorded {
             permit.finish(Ending::Unknown { reason, answer: None }).await;
             Recorded::problem(context, Problem::AttemptUnknown(reason))
         }
-        CallOutcome::Whole { head, body } => {
-            let disposition = settle(&permit, &keyed.buffered, &head, Some(&body), None).await;
-            let answer = disposition.keep.then(|| to_stored(context.guard(), &head, &body));
-            let stored = answer.ok_or(TombstoneReason::ToldNotTo);
+        CallOutcome::Whole { head, body, trailers } => {
+            let answer = UpstreamAnswer::new(&head, Some(&body), trailers.as_deref(), None);
+            let (disposition, stored) = settle(&permit, &keyed.buffered, answer).await;
             let body = Body::from(context.gateway.overload.fresh(body));
+            let body = with_trailers(body, trailers.map(|trailers| *trailers));
             finish(context, permit, disposition, retention, stored, (head, body)).await
         }
-        CallOutcome::Unkeepable { head, body, reason, trailers } => {
-            let disposition =
-                settle(&permit, &keyed.buffered, &head, None, trailers.as_deref()).await;
-            finish(context, permit, disposition, retention, Err(reason), (head, body)).await
+        CallOutcome::TooLarge { head, body } => {
+            let answer = UpstreamAnswer::new(&head, None, None, None);
+            let (disposition, stored) = settle(&permit, &keyed.buffered, answer).await;
+            finish(context, permit, disposition, retention, stored, (head, body)).await
+        }
+        CallOutcome::Streamed { head, body, trailers, finding } => {
+            let answer =
+                UpstreamAnswer::new(&head, body.as_ref(), trailers.as_deref(), Some(finding));
+            let (disposition, stored) = settle(&permit, &keyed.buffered, answer).await;
+            drop(body);
+            finish(context, permit, disposition, retention, stored, (head, Body::empty())).await
         }
     };
     if let (Outcome::Fresh, ReplyContent::Answer(head, _)) = (recorded.outcome, &recorded.content)
@@ -77,19 +83,24 @@ pub(crate) async fn record(called: Called) -> Recorded {
     recorded
 }
 
-/// Decides what the answer means, and renews the lease if that may take time.
+/// Decides what the answer means, and renews the lease if that may take time. Also returns the answer to
+/// store, or why there is none.
 async fn settle(
     permit: &Dispatched,
     request: &Buffered,
-    head: &Parts,
-    body: Option<&Bytes>,
-    trailers: Option<&HeaderMap>,
-) -> Disposition {
-    let settling = pin!(settle::settle(request, head, body, trailers));
-    match settle::may_wait(request, body) {
+    answer: UpstreamAnswer<'_>,
+) -> (Disposition, Result<Answer, TombstoneReason>) {
+    let settling = pin!(settle::settle(request, answer));
+    let disposition = match settle::may_wait(request, answer.body) {
         true => permit.renewing(settling).await,
         false => settling.await,
-    }
+    };
+    let stored = match answer.body {
+        None => Err(TombstoneReason::TooLarge),
+        Some(_) if !disposition.keep => Err(TombstoneReason::ToldNotTo),
+        Some(body) => Ok(to_stored(&request.context, answer.head, body, answer.trailers)),
+    };
+    (disposition, stored)
 }
 
 /// Applies the disposition of an answer. `stored` is the answer to store, or why there is none.

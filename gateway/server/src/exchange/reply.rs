@@ -2,40 +2,48 @@
 
 use axum::body::Body;
 use http::{HeaderValue, Response};
+use oncegate_plugin_host::Replay;
 use oncegate_policy::Route;
 use tokio::sync::oneshot;
 
-use super::protocol::Protocol;
+use super::protocol::ProtocolPlugin;
 use crate::gateway::Gateway;
 use crate::headers;
 use crate::outcome::Outcome;
 use crate::problem::Problem;
 
-/// What the guard would have done, on a shadow route.
+/// An outcome that may be known only after the response: what the guard would have done on a shadow route,
+/// or how a stream ended.
 #[derive(Clone, Copy)]
-pub(crate) struct ShadowOutcome {
+pub(crate) struct LateOutcome {
     pub(crate) outcome: Outcome,
     pub(crate) reason: Option<&'static str>,
 }
 
-impl From<&Reply> for ShadowOutcome {
+impl From<&Reply> for LateOutcome {
     fn from(reply: &Reply) -> Self {
         Self { outcome: reply.outcome, reason: reply.reason }
     }
 }
 
-impl From<&Problem> for ShadowOutcome {
+impl From<&Problem> for LateOutcome {
     fn from(problem: &Problem) -> Self {
         Self { outcome: problem.outcome(), reason: Some(problem.reason()) }
     }
 }
 
-impl ShadowOutcome {
-    /// Keeps the response, and counts it under this outcome.
+impl LateOutcome {
+    /// Keeps the response of a shadow route, and counts it under this outcome.
     pub(super) fn apply_to(self, reply: Reply) -> Reply {
         let Self { outcome, reason } = self;
         Reply { outcome, reason, is_shadow: true, ..reply }
     }
+}
+
+/// A response that the gateway has made, and that a protocol may write differently.
+pub(crate) enum Draft {
+    Refusal(Problem, Option<ProtocolPlugin>),
+    Replay(ProtocolPlugin, Replay),
 }
 
 /// A response and its outcome.
@@ -47,8 +55,10 @@ pub(crate) struct Reply {
     pub(crate) is_own: bool,
     /// A stable code with more detail than the outcome.
     pub(crate) reason: Option<&'static str>,
-    /// On a shadow route: the store's verdict, which may arrive later and change the outcome.
-    pub(crate) verdict: Option<oneshot::Receiver<ShadowOutcome>>,
+    /// What `present` needs to write the response in the client's protocol.
+    pub(crate) draft: Option<Box<Draft>>,
+    /// May change the outcome that is counted.
+    pub(crate) late_outcome: Option<oneshot::Receiver<LateOutcome>>,
     /// Boxed to make moves cheap.
     pub(crate) response: Box<Response<Body>>,
 }
@@ -61,7 +71,8 @@ impl Reply {
             is_shadow: false,
             is_own: false,
             reason: None,
-            verdict: None,
+            draft: None,
+            late_outcome: None,
             response: Box::new(response),
         }
     }
@@ -78,15 +89,16 @@ impl Reply {
         Self { outcome, ..self }
     }
 
-    /// The reply for a problem, in the form of the route and the protocol.
+    /// The reply for a problem, in the form of the route.
     pub(crate) fn problem(
         gateway: &Gateway,
         route: Option<&Route>,
-        protocol: &Protocol,
+        plugin: Option<&ProtocolPlugin>,
         problem: &Problem,
     ) -> Self {
-        let response = protocol.refusal(problem, &gateway.problems, route);
+        let response = problem.response(&gateway.problems, route);
         let reason = Some(problem.reason());
-        Self { reason, is_own: true, ..Self::plain(problem.outcome(), response) }
+        let draft = Some(Box::new(Draft::Refusal(problem.clone(), plugin.cloned())));
+        Self { reason, draft, is_own: true, ..Self::plain(problem.outcome(), response) }
     }
 }

@@ -46,7 +46,7 @@ pub(crate) async fn reserve(mut keyed: Box<Keyed>) -> Result<Granted, Exit> {
     }
     // The rare branches are boxed to keep the future of the usual one small.
     let on_unknown = guard.on_unknown;
-    let result = match (&guard.probe, guard.in_flight) {
+    let result = match (&guard.probe, context.protocol().in_flight(guard)) {
         (None, InFlight::Conflict) => reserve_unless_in_flight(&keyed, on_unknown).await,
         (None, InFlight::Wait(timeout)) => {
             Box::pin(reserve_or_wait(&keyed, on_unknown, timeout)).await
@@ -55,6 +55,7 @@ pub(crate) async fn reserve(mut keyed: Box<Keyed>) -> Result<Granted, Exit> {
     };
     match result {
         Ok(ReserveOutcome::Granted(permit)) => Ok(Granted { permit, keyed }),
+        Ok(ReserveOutcome::Joined(reply)) => Err(Exit::Answer(reply)),
         Ok(ReserveOutcome::Refused { verdict, .. }) => {
             if let ReserveVerdict::Replay { answer, ran_for, .. } = &verdict {
                 count_replay(&context, answer, *ran_for);
@@ -92,7 +93,8 @@ async fn reserve_or_probe(
     // One probe for the record that is there, and one for a record that has replaced it.
     const PROBES_MAX: usize = 2;
     let try_reserve = |on_unknown| async move {
-        match keyed.buffered.context.guard().in_flight {
+        let context = &keyed.buffered.context;
+        match context.protocol().in_flight(context.guard()) {
             InFlight::Conflict => reserve_unless_in_flight(keyed, on_unknown).await,
             InFlight::Wait(timeout) => Box::pin(reserve_or_wait(keyed, on_unknown, timeout)).await,
         }
@@ -119,6 +121,7 @@ async fn reserve_possible_read(keyed: Box<Keyed>, reason: &'static str) -> Resul
         Ok(ReserveOutcome::Refused { verdict, .. }) if pass_as_read(&keyed, &verdict).is_none() => {
             Err(reply_for(&keyed.buffered, verdict).into())
         }
+        Ok(ReserveOutcome::Joined(reply)) => Err(Exit::Answer(reply)),
         // The limit on new keys does not apply, because the key of a read is not kept.
         Ok(ReserveOutcome::Refused { .. }) | Err(ReserveError::TooManyKeys(_)) => {
             Err(Exit::Unprotected(Box::new(keyed.buffered), reason))

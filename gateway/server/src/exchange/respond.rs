@@ -3,21 +3,21 @@
 use std::mem::take;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use bytes::Bytes;
-use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, header};
-use hyper::ext::ReasonPhrase;
+use axum::body::Body;
+use http::{HeaderMap, HeaderName, HeaderValue, Response, header};
 use oncegate_core::{Answer, Timestamp};
+use oncegate_plugin_host::Replay;
 
 use super::pass::report_unprotected;
-use super::reply::Reply;
+use super::protocol::{self, with_trailers};
+use super::reply::{Draft, Reply};
 use super::stage::{Buffered, Recorded, ReplyContent};
+use super::stored_answer::StoredHead;
+use crate::cors_cache::remove_foreign_grants;
 use crate::date::http_date;
 use crate::headers;
 use crate::outcome::Outcome;
 use crate::problem::Problem;
-
-/// The number of headers that the gateway adds to a stored answer.
-const GATEWAY_HEADERS: usize = 6;
 
 /// The response of an execution that has just ended.
 pub(crate) fn fresh(recorded: Recorded) -> Reply {
@@ -68,14 +68,36 @@ pub(crate) fn unknown(request: &Buffered, answer: Answer) -> Reply {
     stored(request, Outcome::Unknown, answer).unwrap_or_else(overloaded)
 }
 
+/// The response of a retry that has joined a running stream.
+pub(super) fn joined(request: &Buffered, stored: StoredHead, body: Body) -> Reply {
+    let mut response = Response::from_parts(stored.head, body);
+    remove_foreign_grants(response.headers_mut(), request.view.headers.get(header::ORIGIN));
+    let about = Replay { remembered: stored.remembered, is_live: true };
+    Reply { reason: Some("joined"), ..repeated(request, Outcome::Replayed, response, about) }
+}
+
 /// `None` if the memory budget for answers is used up.
 fn stored(request: &Buffered, outcome: Outcome, mut answer: Answer) -> Option<Reply> {
     let body = request.context.gateway.overload.replay(take(&mut answer.body))?;
-    let response = request.context.protocol().replay(&request.view, response_of(answer, body));
-    let reply = Reply::guarded(outcome, response);
-    let mut reply = request.context.with_challenge(Reply { is_own: true, ..reply });
+    let StoredHead { head, trailers, remembered } = answer.into();
+    let response = protocol::replay(&request.view.headers, Response::from_parts(head, body));
+    let response = response.map(|body| with_trailers(body, trailers));
+    Some(repeated(request, outcome, response, Replay { remembered, is_live: false }))
+}
+
+/// The reply with the answer of another request.
+fn repeated(
+    request: &Buffered,
+    outcome: Outcome,
+    response: Response<Body>,
+    about: Replay,
+) -> Reply {
+    let plugin = request.context.protocol().plugin().filter(|plugin| plugin.adapts());
+    let draft = plugin.map(|plugin| Box::new(Draft::Replay(plugin.clone(), about)));
+    let reply = Reply { is_own: true, draft, ..Reply::guarded(outcome, response) };
+    let mut reply = request.context.with_challenge(reply);
     reply.response.headers_mut().insert(headers::REPLAYED, HeaderValue::from_static("true"));
-    Some(reply)
+    reply
 }
 
 /// Adds the time until which the record is kept.
@@ -96,27 +118,4 @@ fn insert_date(headers: &mut HeaderMap, name: HeaderName, date: SystemTime) {
     if let Some(date) = http_date(date) {
         headers.insert(name, date);
     }
-}
-
-/// Treats a stored answer as untrusted input: an invalid header is dropped, and an invalid status
-/// becomes 502.
-fn response_of(answer: Answer, body: Bytes) -> Response<Bytes> {
-    let status = StatusCode::from_u16(answer.status).unwrap_or(StatusCode::BAD_GATEWAY);
-    let mut response = Response::new(body);
-    *response.status_mut() = status;
-    response.headers_mut().reserve(answer.headers.len() + GATEWAY_HEADERS);
-    for (name, value) in answer.headers {
-        if headers::is_record_metadata(&name) {
-            if let (true, Ok(reason)) =
-                (headers::REASON == name.as_str(), ReasonPhrase::try_from(value))
-            {
-                response.extensions_mut().insert(reason);
-            }
-        } else if let (Ok(name), Ok(value)) =
-            (name.parse::<HeaderName>(), HeaderValue::from_maybe_shared(Bytes::from(value)))
-        {
-            response.headers_mut().append(name, value);
-        }
-    }
-    response
 }

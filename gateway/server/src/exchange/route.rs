@@ -48,7 +48,7 @@ pub(super) fn route(
     let host = match checked {
         Ok(host) => host,
         Err(problem) => {
-            return Routing::Refused(Reply::problem(&gateway, None, &Protocol::Http, &problem));
+            return Routing::Refused(Reply::problem(&gateway, None, None, &problem));
         }
     };
     if let Some(peer) = parts.extensions.get::<Arc<Peer>>().cloned() {
@@ -61,16 +61,12 @@ pub(super) fn route(
         .route(host.as_deref().unwrap_or(""), parts.method.as_str(), parts.uri.path())
         .map(|matched| (Arc::clone(matched.route), matched.params));
     let Some((route, params)) = found else {
-        return Routing::Refused(Reply::problem(
-            &gateway,
-            None,
-            &Protocol::Http,
-            &Problem::NoRoute,
-        ));
+        return Routing::Refused(Reply::problem(&gateway, None, None, &Problem::NoRoute));
     };
     telemetry.set_route(&route, gateway.metrics.operation(route.operation.as_str()));
     *contract = ContractRequest::of(&route, &parts);
-    let context = Context::new(gateway, generation, route, Arc::clone(telemetry));
+    let protocol = Protocol::of(&parts.headers);
+    let context = Context::new(gateway, generation, route, Arc::clone(telemetry), protocol);
     // Safe methods (RFC 9110, 9.2.1) are never reserved and never answered from a record.
     if context.route.guard_for(parts.method.as_str()).is_none() {
         return Routing::Unguarded(Unguarded { context, parts: Box::new(parts), body });

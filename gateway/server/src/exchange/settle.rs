@@ -20,6 +20,7 @@ use oncegate_policy::{Delivery, Evidence, Guard, Meaning};
 
 use super::context::Context;
 use super::identity::retention_of;
+use super::protocol::Finding;
 use super::stage::Buffered;
 use crate::blocking_pool::is_large;
 use crate::headers;
@@ -35,32 +36,59 @@ pub(crate) struct Disposition {
     pub(crate) retention: Option<Duration>,
 }
 
-/// Decides about an answer. `body` is `None` if the answer cannot be stored.
-pub(crate) async fn settle(
-    request: &Buffered,
-    head: &Parts,
-    body: Option<&Bytes>,
-    trailers: Option<&HeaderMap>,
-) -> Disposition {
+/// An answer whose body has ended, or is too large to wait for.
+#[derive(Clone, Copy)]
+pub(crate) struct UpstreamAnswer<'a> {
+    pub(crate) head: &'a Parts,
+    /// `None` if the answer cannot be stored.
+    pub(crate) body: Option<&'a Bytes>,
+    pub(crate) trailers: Option<&'a HeaderMap>,
+    /// Set for a stream, which was inspected as it passed.
+    finding: Option<Finding>,
+}
+
+impl<'a> UpstreamAnswer<'a> {
+    pub(crate) fn new(
+        head: &'a Parts,
+        body: Option<&'a Bytes>,
+        trailers: Option<&'a HeaderMap>,
+        finding: Option<Finding>,
+    ) -> Self {
+        Self { head, body, trailers, finding }
+    }
+}
+
+/// Decides about an answer.
+pub(crate) async fn settle(request: &Buffered, answer: UpstreamAnswer<'_>) -> Disposition {
+    let UpstreamAnswer { head, body, trailers, finding } = answer;
     if let Some(capture) = &request.capture {
         capture.set_answer(head, body);
     }
     let Buffered { context, view, .. } = request;
+    let finding = match finding {
+        None if context.protocol().inspects_answers() => {
+            let inspector = context.protocol().inspector(head, context.guard().max_answer);
+            Box::pin(inspector.inspect_whole(body, trailers)).await
+        }
+        finding => finding.unwrap_or(Finding::Nothing),
+    };
     if !takes_long(request, body) {
-        return decide(context, view, head, body, trailers).await;
+        return decide(context, view, head, body, finding).await;
     }
     // With its own view, the other thread also frees what it parses.
     let view = Arc::new(view.with_route(&view.route));
-    let (own, head) = (context.clone(), head.clone());
-    let (body, trailers) = (body.cloned(), trailers.cloned());
+    let (own, head, body) = (context.clone(), head.clone(), body.cloned());
     let deciding =
-        Box::pin(async move { decide(&own, &view, &head, body.as_ref(), trailers.as_ref()).await });
+        Box::pin(async move { decide(&own, &view, &head, body.as_ref(), finding).await });
     Box::pin(context.gateway.answer_pool.run(deciding)).await
 }
 
 /// Whether [`settle`] may wait for a plugin or for the blocking pool.
 pub(super) fn may_wait(request: &Buffered, body: Option<&Bytes>) -> bool {
-    request.context.guard().settle.plugin.is_some() || takes_long(request, body)
+    let context = &request.context;
+    context.guard().settle.plugin.is_some()
+        || context.protocol().plugin().is_some()
+        || takes_long(request, body)
 }
 
 /// Whether a large request or answer body may be parsed.
@@ -79,11 +107,11 @@ async fn decide(
     view: &Arc<plugin_host::Request>,
     head: &Parts,
     body: Option<&Bytes>,
-    trailers: Option<&HeaderMap>,
+    finding: Finding,
 ) -> Disposition {
     let guard = context.guard();
     let status = head.status.as_u16();
-    let keep = guard.settle.keep && !asks_not_to_keep(&head.headers);
+    let keep = may_keep(guard, &head.headers);
     let operation = context.operation();
     let disposition = |judgement: Judgement, keep, retention| {
         if let Judgement::Release(proof) = judgement {
@@ -105,7 +133,8 @@ async fn decide(
         Some(Delivery::NotSent) | None => judgement,
     };
     let by_status = guard.settle.judge(status, evidence(head, &page, delivery));
-    let by_protocol = context.protocol().judge(head, body, trailers, by_status.meaning());
+    let by_protocol =
+        context.protocol().judge(&guard.settle, head, body, finding, by_status.meaning());
     let by_table = by_protocol.map_or(by_status, checked);
     let Some(name) = &guard.settle.plugin else { return disposition(by_table, keep, None) };
     let answer = plugin_host::Answer {
@@ -214,9 +243,10 @@ fn inner_gateway_meaning(headers: &HeaderMap) -> Option<Meaning> {
     }
 }
 
-/// Whether the upstream sent `Idempotency-Keep: no`.
-fn asks_not_to_keep(headers: &HeaderMap) -> bool {
-    headers.get(headers::KEEP).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"no"))
+/// Whether the route keeps answers, and the upstream has not sent `Idempotency-Keep: no`.
+pub(super) fn may_keep(guard: &Guard, headers: &HeaderMap) -> bool {
+    let is_no = |value: &http::HeaderValue| value.as_bytes().eq_ignore_ascii_case(b"no");
+    guard.settle.keep && !headers.get(headers::KEEP).is_some_and(is_no)
 }
 
 #[cfg(test)]
@@ -227,7 +257,6 @@ mod tests {
     use super::super::permit::tests::gateway;
     use super::super::reserve::tests::buffered;
     use super::*;
-    use crate::exchange::protocol::Protocol;
 
     #[tokio::test]
     async fn a_large_answer_is_read_on_another_thread_and_not_behind_new_requests() {
@@ -239,18 +268,22 @@ mod tests {
         let _new_requests = gateway.blocking_pool.occupy();
         let other_answers = gateway.answer_pool.occupy();
         let at_once = |body: &Bytes| {
-            let disposition = settle(&request, &head, Some(body), None).now_or_never();
+            let disposition =
+                settle(&request, UpstreamAnswer::new(&head, Some(body), None, None)).now_or_never();
             assert_eq!(may_wait(&request, Some(body)), disposition.is_none());
             disposition.map(|disposition| disposition.meaning)
         };
         assert_eq!(at_once(&large), Some(Meaning::Store), "nobody reads it");
 
         let bypass = plugin_host::Decision::Bypass("a persisted document".into());
-        request.context.set_protocol(Protocol::detect(&bypass).expect("a protocol"));
+        request.context.protocol().learn(&bypass);
         assert_eq!(at_once(&SMALL.into()), Some(Meaning::Release));
         assert_eq!(at_once(&large), None);
         drop(other_answers);
-        assert_eq!(settle(&request, &head, Some(&large), None).await.meaning, Meaning::Release);
+        assert_eq!(
+            settle(&request, UpstreamAnswer::new(&head, Some(&large), None, None)).await.meaning,
+            Meaning::Release
+        );
     }
 
     #[test]

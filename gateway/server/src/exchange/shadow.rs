@@ -16,19 +16,19 @@ use bytes::Bytes;
 use http::{Response, header};
 use oncegate_core::{Answer, OnUnknown, ReserveVerdict};
 use oncegate_http::upstream::CallError;
-use oncegate_policy::Meaning;
+use oncegate_policy::{Meaning, OnDisconnect};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
 
-use self::tee::Tee;
+use self::tee::{DrainLimit, Tee};
 use super::authenticate::Caller;
-use super::body::BodyError;
+use super::body::{BodyReader, Stop};
 use super::context::Context;
-use super::forward::{reason_of, send, strip_hop_headers};
-use super::reply::{Reply, ShadowOutcome};
+use super::forward::{is_stream, reason_of, send, strip_hop_headers};
+use super::reply::{LateOutcome, Reply};
 use super::reserve::{ReserveOutcome, pass_as_read, reply_for, reserve_all};
 use super::stage::{Buffered, CallOutcome, Called, Exit, Keyed, Routed, Unguarded};
-use super::{authenticate, body, derive, head, pass, record, settle};
+use super::{authenticate, body, derive, head, pass, record, settle, stream};
 use crate::metrics::TimedStep;
 use crate::outcome::Outcome;
 use crate::problem::Problem;
@@ -46,15 +46,21 @@ pub(super) async fn serve(mut routed: Routed) -> Reply {
         Ok(caller) => caller,
         Err(exit) => return pass_after_exit(exit, Unguarded { context, parts, body }).await,
     };
-    let read = telemetry.timed(TimedStep::Body, pin!(body::read(&context, &parts, body))).await;
-    let body = match read {
-        Ok(body) => body,
-        Err(BodyError { why, body: Some(body) }) => {
-            return pass_after_problem(Routed { context, parts, params, body }, &why).await;
-        }
+    let mut reader = BodyReader::new(&context, &parts, body);
+    let reading = body::read(&context, &parts, &params, &caller, &mut reader);
+    let read = telemetry.timed(TimedStep::Body, pin!(reading)).await;
+    let stopped = match read {
+        Ok(()) => None,
         // The client aborted, so there is nothing to forward.
-        Err(BodyError { why, body: None }) => return context.plain_problem(&why),
+        Err(Stop::Refused(why @ Problem::BodyIncomplete(_))) => return context.plain_problem(&why),
+        Err(Stop::Refused(why)) => Some(LateOutcome::from(&why)),
+        Err(Stop::Unprotected(why)) => Some(unprotected(why)),
     };
+    if let Some(outcome) = stopped {
+        let body = reader.into_body();
+        return outcome.apply_to(pass::through(Unguarded { context, parts, body }).await);
+    }
+    let body = reader.into_bytes();
     let unguarded = Unguarded {
         context: context.clone(),
         parts: parts.clone(),
@@ -62,7 +68,7 @@ pub(super) async fn serve(mut routed: Routed) -> Reply {
     };
     let Caller { principal, former } = caller;
     let view = body::view_of(context.operation().as_str(), &parts, params, principal, body);
-    let view = Arc::new(context.traced(view));
+    let view = context.adopt(view);
     let capture = context.start_capture(&view);
     let buffered = Buffered { context, parts, view, former, capture };
     if let Err(exit) = authenticate::verify_webhook(&buffered).await {
@@ -77,18 +83,20 @@ pub(super) async fn serve(mut routed: Routed) -> Reply {
 /// Forwards a request that the guard would have ended early.
 async fn pass_after_exit(exit: Exit, unguarded: Unguarded) -> Reply {
     let shadow_outcome = match exit {
-        Exit::Answer(reply) => ShadowOutcome::from(&*reply),
-        Exit::Unprotected(_, why) => {
-            ShadowOutcome { outcome: Outcome::Unprotected, reason: Some(why) }
-        }
+        Exit::Answer(reply) => LateOutcome::from(&*reply),
+        Exit::Unprotected(_, why) | Exit::Streamed(_, why) => unprotected(why),
     };
     shadow_outcome.apply_to(pass::through(unguarded).await)
+}
+
+fn unprotected(why: &'static str) -> LateOutcome {
+    LateOutcome { outcome: Outcome::Unprotected, reason: Some(why) }
 }
 
 /// Forwards a request from which no key can be derived.
 async fn pass_after_problem(routed: Routed, problem: &Problem) -> Reply {
     let Routed { context, parts, body, .. } = routed;
-    ShadowOutcome::from(problem).apply_to(pass::through(Unguarded { context, parts, body }).await)
+    LateOutcome::from(problem).apply_to(pass::through(Unguarded { context, parts, body }).await)
 }
 
 /// Starts two tasks: the upstream call and the reservation. Both continue if the client
@@ -106,7 +114,7 @@ async fn forward_and_observe(keyed: Box<Keyed>) -> Reply {
     let Ok(answered) = client.await else { return context.problem(&Problem::Internal) };
     let (ending, reply) = answered;
     // The response does not wait for the store. Only the counting does.
-    Reply { verdict: Some(verdict), ..ending.apply_to(reply) }
+    Reply { late_outcome: Some(verdict), ..ending.apply_to(reply) }
 }
 
 /// Calls the upstream. The answer is streamed to the client, and [`observe`] gets a copy.
@@ -115,7 +123,7 @@ async fn call(
     mut parts: Box<http::request::Parts>,
     body: Bytes,
     sender: oneshot::Sender<CallOutcome>,
-) -> (ShadowOutcome, Reply) {
+) -> (LateOutcome, Reply) {
     strip_hop_headers(&mut parts, context.key_header());
     parts.headers.insert(header::CONTENT_LENGTH, body.len().into());
     let route = &context.route;
@@ -125,6 +133,13 @@ async fn call(
     let sent = context.telemetry.timed(TimedStep::Forward, pin!(sent)).await;
     match sent {
         Ok(response) => {
+            let settings = context.guard().stream;
+            let drain_limit = match (is_stream(context.guard(), &response), settings.on_disconnect)
+            {
+                (false, _) => DrainLimit::Until(deadline),
+                (true, OnDisconnect::Continue) => DrainLimit::For(settings.continue_for),
+                (true, OnDisconnect::Cancel) => DrainLimit::For(stream::CANCEL_DELAY),
+            };
             let (head, body) = pass::streamed_response(response, &route.upstream).into_parts();
             let outcome = match settle::by_head(context.guard(), &head) {
                 Meaning::Store => Outcome::Fresh,
@@ -132,9 +147,9 @@ async fn call(
                 Meaning::Unknown => Outcome::Unknown,
             };
             let limit = context.guard().max_answer;
-            let tee = Tee::new(&context.gateway.tasks, &head, body, limit, deadline, sender);
+            let tee = Tee::new(&context.gateway.tasks, &head, body, limit, drain_limit, sender);
             let response = Response::from_parts(head, Body::new(tee));
-            (ShadowOutcome { outcome, reason: None }, Reply::plain(outcome, response))
+            (LateOutcome { outcome, reason: None }, Reply::plain(outcome, response))
         }
         Err(error) => {
             let (shadow_outcome, outcome) = match &error {
@@ -149,7 +164,7 @@ async fn call(
             };
             drop(sender.send(outcome));
             let problem = pass::problem_for(&route.upstream.name, error);
-            (ShadowOutcome::from(&shadow_outcome), context.plain_problem(&problem))
+            (LateOutcome::from(&shadow_outcome), context.plain_problem(&problem))
         }
     }
 }
@@ -157,7 +172,7 @@ async fn call(
 /// Reserves as the guard would, reports the outcome, and stores the upstream's answer.
 async fn observe(
     keyed: Box<Keyed>,
-    sender: oneshot::Sender<ShadowOutcome>,
+    sender: oneshot::Sender<LateOutcome>,
     answer: oneshot::Receiver<CallOutcome>,
 ) {
     let context = keyed.buffered.context.clone();
@@ -167,9 +182,13 @@ async fn observe(
         .await;
     let verdict = match reserved {
         Ok(ReserveOutcome::Granted(permit)) => {
-            let _ = sender.send(ShadowOutcome { outcome: Outcome::Fresh, reason: None });
+            let _ = sender.send(LateOutcome { outcome: Outcome::Fresh, reason: None });
             let lease_ends = permit.reservation().lease_ends.at();
             let permit = permit.dispatch(context.guard().lease, lease_ends);
+            if let Some(plugin) = context.protocol().plugin() {
+                // The request is on its way whatever the plugin says. A failure is counted.
+                drop(plugin.remember().await);
+            }
             // An error here is a bug, which the dropped permit reports.
             if let Ok(outcome) = permit.renewing(pin!(answer)).await {
                 record::record(Called { permit, keyed, outcome }).await;
@@ -177,8 +196,9 @@ async fn observe(
             return;
         }
         Ok(ReserveOutcome::Refused { verdict, .. }) => verdict,
+        Ok(ReserveOutcome::Joined(_)) => return,
         Err(error) => {
-            let _ = sender.send(ShadowOutcome::from(&error.problem()));
+            let _ = sender.send(LateOutcome::from(&error.problem()));
             return;
         }
     };
@@ -192,12 +212,11 @@ async fn observe(
         | ReserveVerdict::Expired { .. } => None,
     };
     if let Some(reason) = pass_as_read(&keyed, &verdict) {
-        let (outcome, reason) = (Outcome::Unprotected, Some(reason));
-        let _ = sender.send(ShadowOutcome { outcome, reason });
+        let _ = sender.send(unprotected(reason));
         return;
     }
-    let _ = sender.send(ShadowOutcome::from(&reply_for(&keyed.buffered, verdict)));
-    if let (Some(first), Ok(CallOutcome::Whole { head, body })) = (first, answer.await) {
+    let _ = sender.send(LateOutcome::from(&reply_for(&keyed.buffered, verdict)));
+    if let (Some(first), Ok(CallOutcome::Whole { head, body, .. })) = (first, answer.await) {
         compare(&keyed, &first, head.status.as_u16(), &body);
     }
 }

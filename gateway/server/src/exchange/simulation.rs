@@ -355,6 +355,8 @@ impl Store for FlakyStore {
         scan(limit: usize, filter: ScanFilter) -> Vec<(Identity, Record)>;
         list(from: Option<&'a str>, limit: usize, filter: ScanFilter) -> Listing;
         watch(id: &'a Identity) -> Watch;
+        publish(channel: &'a str, message: Vec<u8>) -> ();
+        subscribe(channel: &'a str) -> Option<oncegate_store::Subscription>;
         note(hour: u64, added: LedgerPage) -> ();
         noted(hour: u64) -> LedgerPage;
         memo(name: &'a str) -> Option<Vec<u8>>;
@@ -495,7 +497,8 @@ impl Fixture {
         let route = Arc::clone(&self.generation.policy.routes[route_of(key)]);
         let generation = Arc::clone(&self.generation);
         let telemetry = Arc::new(Telemetry::new(None));
-        let context = Context::new(Arc::clone(gateway), generation, route, telemetry);
+        let context =
+            Context::new(Arc::clone(gateway), generation, route, telemetry, Default::default());
         let request = Request::post("/").header("idempotency-key", format!("\"{key}\""));
         let (parts, ()) = request.body(()).expect("a request").into_parts();
         let view = Arc::new(plugin_host::Request::default());

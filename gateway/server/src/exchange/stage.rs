@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
-use oncegate_core::{TombstoneReason, UnknownReason};
+use oncegate_core::UnknownReason;
 use oncegate_http::upstream::Unreachable;
 use oncegate_plugin_host as plugin_host;
 
 use super::context::Context;
 use super::lookup::{Input, Plan};
 use super::permit::{Dispatched, Reserved};
+use super::protocol::Finding;
 use super::reply::Reply;
 use crate::outcome::Outcome;
 use crate::problem::Problem;
@@ -70,6 +71,15 @@ impl Buffered {
         };
     }
 
+    /// Frees the body after it was sent, unless something still reads it.
+    pub(crate) fn free_body(&mut self) {
+        if !self.view_is_used_later()
+            && let Some(view) = Arc::get_mut(&mut self.view)
+        {
+            (view.body, view.cache) = Default::default();
+        }
+    }
+
     /// Whether a plugin or a probe may read the view after the request was sent.
     fn view_is_used_later(&self) -> bool {
         let guard = self.context.guard();
@@ -105,14 +115,15 @@ pub(crate) enum CallOutcome {
     /// The request may have been processed, and there is no complete answer.
     Ambiguous(UnknownReason),
     /// A complete, buffered answer.
-    Whole { head: Box<http::response::Parts>, body: Bytes },
-    /// An answer that cannot be stored. It is streamed to the client.
-    Unkeepable {
+    Whole { head: Box<http::response::Parts>, body: Bytes, trailers: Option<Box<http::HeaderMap>> },
+    /// An answer that is too large to be stored. It is passed on to the client.
+    TooLarge { head: Box<http::response::Parts>, body: Body },
+    /// A stream that has ended. `body` is `None` if it is too large to be stored.
+    Streamed {
         head: Box<http::response::Parts>,
-        body: Body,
-        reason: TombstoneReason,
-        /// Set if the body was read up to its trailers.
+        body: Option<Bytes>,
         trailers: Option<Box<http::HeaderMap>>,
+        finding: Finding,
     },
 }
 
@@ -139,6 +150,8 @@ pub(crate) enum Exit {
     Answer(Box<Reply>),
     /// The policy forwards the request without protection. Holds the reason, for logs and metrics.
     Unprotected(Box<Buffered>, &'static str),
+    /// The same for a request whose body is still arriving.
+    Streamed(Box<Unguarded>, &'static str),
 }
 
 impl From<Reply> for Exit {

@@ -67,6 +67,9 @@ impl Problem {
             }
             Self::Forbidden => "Nothing was executed, and no stored answer was returned.",
             Self::UpgradeRefused => "Nothing was executed. Send the request without `Upgrade`.",
+            Self::ClientStream => {
+                "Nothing was executed. Only calls with one request message are protected."
+            }
             Self::TooEarly => "Others could send early data again (RFC 8470).",
             Self::NoRoute => "No policy has a route for this method, host and path.",
             Self::UpstreamFailed { .. } => UNPROTECTED,

@@ -90,6 +90,7 @@ impl Problem {
             P::Overloaded => 503, "overloaded", SameKey, Overloaded, "The gateway is overloaded";
             P::TooManyKeys { .. } => 429, "too-many-keys", SameKey, Overloaded, "Too many new idempotency keys";
             P::UpgradeRefused => 501, "upgrade-refused", Never, Invalid, "This route does not support protocol upgrades such as WebSocket";
+            P::ClientStream => 501, "client-stream", Never, Invalid, "A call in which the client streams cannot have an idempotency key";
             P::TooEarly => 425, "too-early", SameKey, Invalid, "The request came as early data; send it again";
             P::NoRoute => 404, "no-route", Never, NoRoute, "No route matches this request";
             P::BadRequest(_) => 400, "bad-request", Never, Invalid, "The request is malformed";

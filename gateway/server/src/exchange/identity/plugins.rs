@@ -3,13 +3,12 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use oncegate_plugin_host::{self as plugin_host, Decision, DeriveError, Plugin};
+use oncegate_plugin_host::{self as plugin_host, Decision, DeriveError};
 use oncegate_policy::{Guard, MissingKey, OnPluginError};
 
 use super::compat::Compat;
 use super::derivation::PluginOutput;
 use crate::exchange::context::Context;
-use crate::exchange::protocol::Protocol;
 use crate::generation::Generation;
 use crate::problem::Problem;
 
@@ -27,20 +26,6 @@ pub(crate) enum NoKey {
     Unprotected(&'static str),
     /// A plugin failed, so it is not known whether there is a key.
     Failed(Problem),
-}
-
-/// The request for one plugin. A compressed body is decompressed if the plugin asks for that and
-/// the content has at most `limit` bytes.
-fn view_for(
-    plugin: &Plugin,
-    view: &Arc<plugin_host::Request>,
-    limit: usize,
-) -> Arc<plugin_host::Request> {
-    let unpacked = match plugin.manifest().wants_decoded_body() {
-        true => view.decompressed(limit),
-        false => None,
-    };
-    Arc::clone(unpacked.unwrap_or(view))
 }
 
 /// One finished plugin call.
@@ -72,7 +57,9 @@ pub(crate) async fn run_plugins(
         };
         let (plugin, view) = match release {
             Compat::V0_1 => (generation.frozen_plugin(name).unwrap_or(plugin), Arc::clone(view)),
-            Compat::V0_2 | Compat::Current => (plugin, view_for(plugin, view, guard.max_body)),
+            Compat::V0_2 | Compat::Current => {
+                (plugin, plugin.manifest().view(view, guard.max_body))
+            }
         };
         let began = Instant::now();
         let mut result = plugin.derive_or_fail(&view).await;
@@ -108,7 +95,7 @@ pub(crate) async fn run_plugins(
     })
 }
 
-/// As [`run_plugins`], for a live request: counts and logs each call, and sets the protocol.
+/// As [`run_plugins`], for a live request: counts and logs each call, and tells the protocol.
 pub(crate) async fn run_plugins_and_record(
     context: &Context,
     plugins: &[String],
@@ -116,8 +103,8 @@ pub(crate) async fn run_plugins_and_record(
 ) -> Result<PluginOutput, NoKey> {
     let observe = |PluginCall { plugin, result, took, .. }: PluginCall<'_>| {
         context.gateway.metrics.plugin_called(plugin, took);
-        if let Some(protocol) = result.as_ref().ok().and_then(Protocol::detect) {
-            context.set_protocol(protocol);
+        if let Ok(decision) = result {
+            context.protocol().learn(decision);
         }
         match result {
             Ok(Decision::Track(tracking)) => {

@@ -76,6 +76,11 @@ impl Plan {
         }
     }
 
+    /// Whether the scope proves the caller. If not, only the finished record shows who may get the answer.
+    pub(crate) fn proves_owner(&self) -> bool {
+        self.in_order().all(|planned| planned.access == Access::Owner)
+    }
+
     /// The records in the order in which they are reserved and finished.
     pub(crate) fn in_order(&self) -> impl Iterator<Item = &PlannedRecord> {
         self.before.iter().chain([&self.primary]).chain(&self.after)

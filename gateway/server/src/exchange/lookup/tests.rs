@@ -233,8 +233,13 @@ impl Case {
         let route = Arc::clone(matched.route);
         let operation = route.operation.as_str();
         let view = crate::exchange::view_of(operation, &parts, Vec::new(), None, body.into());
-        let context =
-            Context::new(Arc::clone(gateway), generation, route, Arc::new(Telemetry::new(None)));
+        let context = Context::new(
+            Arc::clone(gateway),
+            generation,
+            route,
+            Arc::new(Telemetry::new(None)),
+            Default::default(),
+        );
         Buffered {
             context,
             parts: Box::new(parts),

@@ -217,7 +217,7 @@ async fn try_send(
     let limit = context.guard().max_answer;
     let read = tokio::time::timeout_at(deadline, forward::read(response, limit));
     match read.await {
-        Ok(CallOutcome::Whole { head, body }) => {
+        Ok(CallOutcome::Whole { head, body, trailers }) => {
             query.probed.set_answer(&head, Some(&body));
             let found = match is_large(&body) {
                 true => {
@@ -228,11 +228,13 @@ async fn try_send(
                 }
                 false => prober.judge(query, &head, Some(&body)).await,
             };
-            let answer = || Resolution::Done(to_stored(context.guard(), &head, &body));
+            let answer = || Resolution::Done(to_stored(context, &head, &body, trailers.as_deref()));
             Ok(keep_answer(probe, found, answer))
         }
         // The body is not read and cannot be stored, but the status may be enough.
-        Ok(CallOutcome::Unkeepable { head, .. }) => Ok(prober.judge(query, &head, None).await),
+        Ok(CallOutcome::TooLarge { head, .. } | CallOutcome::Streamed { head, .. }) => {
+            Ok(prober.judge(query, &head, None).await)
+        }
         Ok(CallOutcome::Ambiguous(_) | CallOutcome::NeverSent(_) | CallOutcome::LeaseRanOut)
         | Err(_) => Err(Inconclusive::NoAnswer),
     }

@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use crate::exchange::lookup::conflict::{self, Action};
 use crate::exchange::lookup::{self, PlannedRecord};
 use crate::exchange::permit::{ClaimedRecord, Reservation, Reserved, release_later};
+use crate::exchange::reply::Reply;
 use crate::exchange::stage::{Buffered, Keyed};
 use crate::overload::ExecutionSlot;
 use crate::owner::marked;
@@ -43,6 +44,8 @@ pub(crate) enum ReserveOutcome {
     Granted(Reserved),
     /// The record under `identity` belongs to another execution.
     Refused { verdict: ReserveVerdict, identity: Identity },
+    /// The request has joined the stream of another execution.
+    Joined(Box<Reply>),
 }
 
 impl ReserveOutcome {
@@ -50,7 +53,7 @@ impl ReserveOutcome {
     pub(super) fn unknown(&self) -> Option<&Identity> {
         match self {
             Self::Refused { verdict: ReserveVerdict::Unknown { .. }, identity } => Some(identity),
-            Self::Refused { .. } | Self::Granted(_) => None,
+            Self::Refused { .. } | Self::Granted(_) | Self::Joined(_) => None,
         }
     }
 }
@@ -329,6 +332,7 @@ impl<'a> Attempt<'a> {
             lease_ends: LeaseEnd::new(self.started + lease),
             scope,
             slot: Some(slot),
+            streams_since: None,
         })
     }
 

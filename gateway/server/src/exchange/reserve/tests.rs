@@ -53,7 +53,8 @@ pub(in crate::exchange) fn buffered(gateway: &Arc<Gateway>) -> Buffered {
     let route = Arc::clone(&generation.policy.routes[0]);
     let (parts, ()) = Request::post("/pay").body(()).expect("a request").into_parts();
     let telemetry = Arc::new(Telemetry::new(None));
-    let context = Context::new(Arc::clone(gateway), generation, route, telemetry);
+    let context =
+        Context::new(Arc::clone(gateway), generation, route, telemetry, Default::default());
     let view = Arc::new(plugin_host::Request::default());
     Buffered { context, parts: Box::new(parts), view, former: None, capture: None }
 }
@@ -70,7 +71,7 @@ async fn refused(gateway: &Arc<Gateway>, plan: Plan) -> Outcome {
             panic!("granted")
         }
         Err(Exit::Answer(reply)) => reply.outcome,
-        Err(Exit::Unprotected(..)) => panic!("forwarded"),
+        Err(Exit::Unprotected(..) | Exit::Streamed(..)) => panic!("forwarded"),
     }
 }
 

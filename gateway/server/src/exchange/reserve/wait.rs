@@ -9,17 +9,20 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use super::attempt::{ReserveError, ReserveOutcome, log_store_error, reserve_all};
 use crate::exchange::lookup::PlannedRecord;
 use crate::exchange::stage::Keyed;
+use crate::exchange::stream::Joiner;
 
 /// Reserves, and waits up to `timeout` while another execution holds the key.
 ///
 /// It asks the store again when that execution ends, in this gateway or another one, and when its lease
 /// or the timeout is over. If the execution releases the key, one of the waiters becomes the new owner.
+/// If its answer is a stream, the waiter joins that.
 pub(super) async fn reserve_or_wait(
     keyed: &Keyed,
     on_unknown: OnUnknown,
     timeout: Duration,
 ) -> Result<ReserveOutcome, ReserveError> {
     let deadline = Instant::now() + timeout;
+    let mut joiner = Joiner::new(keyed);
     let waiters = &keyed.buffered.context.gateway.waiters;
     let enter =
         |planned: &PlannedRecord| Some((planned.identity, waiters.enter(planned.identity)?));
@@ -37,6 +40,9 @@ pub(super) async fn reserve_or_wait(
         else {
             return Ok(outcome);
         };
+        if let Some(reply) = joiner.join_here() {
+            return Ok(ReserveOutcome::Joined(Box::new(reply)));
+        }
         let now = Instant::now();
         if now >= deadline {
             return Ok(outcome);
@@ -51,9 +57,12 @@ pub(super) async fn reserve_or_wait(
         let Some((_, woken)) = woken.into_iter().find(|(other, _)| *other == identity) else {
             return Ok(outcome);
         };
+        joiner.ask(deadline).await;
         tokio::select! {
+            biased;
+            reply = joiner.join_there() => return Ok(ReserveOutcome::Joined(Box::new(reply))),
             () = woken => {}
-            () = watch.changed() => {}
+            () = watch.changed() => joiner.reset(),
             () = sleep_until(deadline.min(now + lease_left)) => {}
         }
     }

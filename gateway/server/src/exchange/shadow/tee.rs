@@ -4,6 +4,7 @@
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use axum::body::Body;
 use bytes::{Bytes, BytesMut};
@@ -11,12 +12,11 @@ use http::HeaderMap;
 use http::response::Parts;
 use http_body_util::BodyExt;
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
-use oncegate_core::{TombstoneReason, UnknownReason};
+use oncegate_core::UnknownReason;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 
-use crate::exchange::forward::unkeepable;
 use crate::exchange::stage::CallOutcome;
 
 /// The body that the client reads.
@@ -25,7 +25,14 @@ pub(super) struct Tee {
     /// Taken when the result is sent.
     copy: Option<AnswerCopy>,
     tasks: TaskTracker,
-    deadline: Instant,
+    drain_limit: DrainLimit,
+}
+
+/// How long the rest of an answer is read after its client has left.
+#[derive(Clone, Copy)]
+pub(super) enum DrainLimit {
+    Until(Instant),
+    For(Duration),
 }
 
 struct AnswerCopy {
@@ -36,13 +43,14 @@ struct AnswerCopy {
 }
 
 impl AnswerCopy {
-    fn end(self, reason: Option<TombstoneReason>, trailers: Option<Box<HeaderMap>>) {
+    fn whole(self, trailers: Option<&HeaderMap>) {
         let Self { head, bytes, sender, .. } = self;
-        let outcome = match reason {
-            None => CallOutcome::Whole { head, body: bytes.freeze() },
-            Some(reason) => CallOutcome::Unkeepable { head, body: Body::empty(), reason, trailers },
-        };
-        drop(sender.send(outcome));
+        let trailers = trailers.cloned().map(Box::new);
+        drop(sender.send(CallOutcome::Whole { head, body: bytes.freeze(), trailers }));
+    }
+
+    fn too_large(self) {
+        drop(self.sender.send(CallOutcome::TooLarge { head: self.head, body: Body::empty() }));
     }
 
     fn broken(self) {
@@ -58,22 +66,23 @@ impl Tee {
         head: &Parts,
         from: Body,
         limit: usize,
-        deadline: Instant,
+        drain_limit: DrainLimit,
         sender: oneshot::Sender<CallOutcome>,
     ) -> Self {
-        let reason = unkeepable(&head.headers, &from.size_hint(), limit);
         let copy =
             AnswerCopy { head: Box::new(head.clone()), bytes: BytesMut::new(), limit, sender };
-        let mut tee = Self { from, copy: Some(copy), tasks: tasks.clone(), deadline };
-        if reason.is_some() || tee.from.is_end_stream() {
-            tee.end(reason);
+        let mut tee = Self { from, copy: Some(copy), tasks: tasks.clone(), drain_limit };
+        if tee.from.size_hint().lower() > limit as u64 {
+            tee.end(AnswerCopy::too_large);
+        } else if tee.from.is_end_stream() {
+            tee.end(|copy| copy.whole(None));
         }
         tee
     }
 
-    fn end(&mut self, reason: Option<TombstoneReason>) {
+    fn end(&mut self, how: impl FnOnce(AnswerCopy)) {
         if let Some(copy) = self.copy.take() {
-            copy.end(reason, None);
+            how(copy);
         }
     }
 
@@ -81,15 +90,10 @@ impl Tee {
         let Some(copy) = &mut self.copy else { return };
         match frame.data_ref() {
             Some(data) if copy.bytes.len() + data.len() > copy.limit => {
-                self.end(Some(TombstoneReason::TooLarge));
+                self.end(AnswerCopy::too_large)
             }
             Some(data) => copy.bytes.extend_from_slice(data),
-            None => {
-                let trailers = frame.trailers_ref().cloned().map(Box::new);
-                if let Some(copy) = self.copy.take() {
-                    copy.end(Some(TombstoneReason::Trailers), trailers);
-                }
-            }
+            None => self.end(|copy| copy.whole(frame.trailers_ref())),
         }
     }
 }
@@ -108,11 +112,11 @@ impl HttpBody for Tee {
                 self.copy_frame(frame);
                 // A reader that knows the length may not poll again.
                 if self.from.is_end_stream() {
-                    self.end(None);
+                    self.end(|copy| copy.whole(None));
                 }
             }
-            Some(Err(_)) => self.copy.take().into_iter().for_each(AnswerCopy::broken),
-            None => self.end(None),
+            Some(Err(_)) => self.end(AnswerCopy::broken),
+            None => self.end(|copy| copy.whole(None)),
         }
         Poll::Ready(frame)
     }
@@ -131,14 +135,18 @@ impl HttpBody for Tee {
 impl Drop for Tee {
     fn drop(&mut self) {
         let Some(copy) = self.copy.take() else { return };
-        let (from, deadline) = (std::mem::take(&mut self.from), self.deadline);
+        let (from, drain_limit) = (std::mem::take(&mut self.from), self.drain_limit);
+        let deadline = match drain_limit {
+            DrainLimit::Until(deadline) => deadline,
+            DrainLimit::For(span) => Instant::now() + span,
+        };
         let (tasks, own) = (self.tasks.clone(), self.tasks.clone());
         tasks.spawn(async move {
-            let mut rest = Self { from, copy: Some(copy), tasks: own, deadline };
-            let reading = async { while let Some(Ok(_)) = rest.frame().await {} };
+            let mut rest = Self { from, copy: Some(copy), tasks: own, drain_limit };
+            let reading = async { while rest.copy.is_some() && rest.frame().await.is_some() {} };
             drop(tokio::time::timeout_at(deadline, reading).await);
             // A copy that is still here has timed out.
-            rest.copy.take().into_iter().for_each(AnswerCopy::broken);
+            rest.end(AnswerCopy::broken);
         });
     }
 }

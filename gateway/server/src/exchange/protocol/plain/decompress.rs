@@ -10,12 +10,16 @@ use bytes::Bytes;
 use futures::{StreamExt, stream};
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use oncegate_http::headers::remove_all;
-use oncegate_plugin_host::decompress_stream;
+use oncegate_plugin_host::{decompress, decompress_stream};
 
+use crate::framing::is_compressed;
 use crate::headers::add_to_list;
 
 /// The size of a decompressed chunk.
 const PIECE_BYTES: usize = 32 << 10;
+
+/// The largest content that is decompressed at once.
+const CONTENT_MAX: usize = 16 << 20;
 
 /// Headers that describe the compressed bytes only.
 const COMPRESSED_ONLY: [&str; 5] =
@@ -35,10 +39,25 @@ pub(super) fn readable(request: &HeaderMap, headers: &mut HeaderMap, body: Bytes
         is_unpacked.then(|| unpacked(decompress_stream(headers, body.clone())?)).flatten();
     add_to_list(headers, header::VARY, "Accept-Encoding");
     let Some(unpacked) = unpacked else { return Body::from(body) };
+    describe_content(headers);
+    unpacked
+}
+
+/// The whole content of a body, for a reader in the gateway. Adjusts `headers` to match. `None` if it
+/// cannot be decompressed within [`CONTENT_MAX`].
+pub(crate) fn decompressed(headers: &mut HeaderMap, body: &Bytes) -> Option<Bytes> {
+    if !is_compressed(headers) {
+        return Some(body.clone());
+    }
+    let content = decompress(headers, body, CONTENT_MAX)?;
+    describe_content(headers);
+    Some(content.into())
+}
+
+fn describe_content(headers: &mut HeaderMap) {
     headers.remove(header::CONTENT_ENCODING);
     remove_all(headers, |name: &HeaderName| COMPRESSED_ONLY.contains(&name.as_str()));
     weaken_tag(headers);
-    unpacked
 }
 
 /// `None` if the body is not in the encoding that its headers name.
@@ -73,7 +92,7 @@ fn weaken_tag(headers: &mut HeaderMap) {
 /// Whether `Accept-Encoding` accepts a coding, by name or by `*` (RFC 9110, 12.5.3). `None` if it
 /// says nothing. By the RFC a client without the header accepts everything, but in practice it has
 /// no decoder.
-fn accepts(request: &HeaderMap, coding: &str) -> Option<bool> {
+pub(super) fn accepts(request: &HeaderMap, coding: &str) -> Option<bool> {
     let lines = request.get_all(header::ACCEPT_ENCODING).iter();
     let items = lines.filter_map(|line| line.to_str().ok()).flat_map(|line| line.split(','));
     let mut by_star = None;

@@ -1,0 +1,98 @@
+//! `stream` of a route: which answers flow piece by piece, and what happens when nobody reads them.
+
+use std::time::Duration;
+
+use oncegate_config::scalar::choices;
+use oncegate_config::size::Size;
+use oncegate_config::table::table;
+
+/// The validated `stream` settings of a route.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StreamSettings {
+    /// Which successful answers are streams.
+    pub answers: StreamedAnswers,
+    /// What happens to the operation when the last reader of its stream has left.
+    pub on_disconnect: OnDisconnect,
+    /// How long a stream continues without a reader.
+    pub continue_for: Duration,
+    /// How many bytes a stream may have while it has no reader.
+    pub continue_size: usize,
+    /// What happens to a call with a key in which the client streams.
+    pub client_streams: ClientStreams,
+}
+
+/// Which successful answers are streams.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StreamedAnswers {
+    /// Those whose media type is a streaming format.
+    ByType,
+    /// Every answer that has a body.
+    All,
+    /// None: each answer is stored before the client sees it.
+    None,
+}
+
+/// What happens to an operation when the last reader of its stream has left.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OnDisconnect {
+    /// It continues, within the route's limits.
+    Continue,
+    /// It is cancelled, and its outcome is unknown.
+    Cancel,
+}
+
+/// What happens to a gRPC or Connect call with a key in which the client streams.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClientStreams {
+    /// It counts as one request if it ends within the limits of a body.
+    Buffer,
+    /// It is refused.
+    Refuse,
+}
+
+choices! {
+    StreamedAnswers { "by-type" => ByType, "all" => All, "none" => None }
+    OnDisconnect { "continue" => Continue, "cancel" => Cancel }
+    ClientStreams { "buffer" => Buffer, "refuse" => Refuse }
+}
+
+table! {
+    /// `stream = { … }` of a route
+    StreamDocument {
+        /// Which successful answers flow to the client piece by piece: those of a streaming format, all,
+        /// or none.
+        "answers" => answers: StreamedAnswers { default "by-type"; },
+        /// What becomes of the operation when the last reader of its stream has left. A cancelled
+        /// operation is unknown.
+        "on_disconnect" => on_disconnect: OnDisconnect { default "continue"; },
+        /// How long a stream continues without a reader. Then it is cancelled.
+        "continue_for" => continue_for: Duration {
+            default "10m";
+            from "10ms" to "24h";
+        },
+        /// How much a stream may send without a reader. Then it is cancelled.
+        "continue_size" => continue_size: Size {
+            default "64MiB";
+            from "1B" to "1GiB";
+        },
+        /// A gRPC or Connect call with a key in which the client streams: one request if it ends within
+        /// the limits of a body, or always refused. Edition 2 refuses by default.
+        "client_streams" => client_streams: ClientStreams {
+            default "buffer";
+            see "[gRPC](../guide/grpc.md#client-streams)";
+        },
+    }
+}
+
+impl From<StreamDocument> for StreamSettings {
+    fn from(document: StreamDocument) -> Self {
+        Self {
+            answers: document.answers.value,
+            on_disconnect: document.on_disconnect.value,
+            continue_for: document.continue_for.value,
+            continue_size: document.continue_size.value.0,
+            client_streams: document.client_streams.value,
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! Buffers a request body frame by frame, within the route's size limit, the memory budget and the
+//! timeouts.
+
+use std::time::Duration;
+
+use axum::body::Body;
+use bytes::Bytes;
+use futures::{FutureExt, StreamExt};
+use http::header;
+use http_body_util::{BodyExt, BodyStream, StreamBody};
+use hyper::body::{Body as HttpBody, Frame};
+use oncegate_http::errors::chain;
+use tokio::time::{Instant, timeout_at};
+
+use crate::body_timeout::BodyDeadline;
+use crate::exchange::context::Context;
+use crate::overload::BodyBuffer;
+use crate::problem::Problem;
+
+/// Why a body is not read to its end.
+pub(crate) enum Stop {
+    Refused(Problem),
+    /// The policy forwards the request without protection. Holds the reason, for logs and metrics.
+    Unprotected(&'static str),
+}
+
+impl From<Problem> for Stop {
+    fn from(problem: Problem) -> Self {
+        Self::Refused(problem)
+    }
+}
+
+pub(crate) struct BodyReader {
+    body: Body,
+    buffer: BodyBuffer,
+    limit: usize,
+    is_declared_too_large: bool,
+    deadline: BodyDeadline,
+}
+
+impl BodyReader {
+    pub(crate) fn new(context: &Context, parts: &http::request::Parts, body: Body) -> Self {
+        let (gateway, limit) = (&context.gateway, context.guard().max_body);
+        let declared = parts.headers.get(header::CONTENT_LENGTH);
+        let declared: Option<u64> = declared.and_then(|length| length.to_str().ok()?.parse().ok());
+        Self {
+            body,
+            buffer: gateway.overload.body(declared.and_then(|bytes| bytes.try_into().ok())),
+            limit,
+            is_declared_too_large: declared.is_some_and(|declared| declared > limit as u64),
+            deadline: BodyDeadline::new(gateway.body_timeouts),
+        }
+    }
+
+    /// Reads one more frame, and returns whether the body has ended instead. Trailers are dropped: they
+    /// could smuggle a second key past the plugins. This is cancel-safe.
+    pub(super) async fn advance(&mut self) -> Result<bool, Problem> {
+        if self.is_declared_too_large {
+            return Err(Problem::BodyTooLarge(self.limit));
+        }
+        // A small body usually arrives with the head. Poll once first, to avoid a timer.
+        let (frame, waited) = match self.body.frame().now_or_never() {
+            Some(frame) => (frame, Duration::ZERO),
+            None => {
+                let started = Instant::now();
+                let until = self.deadline.until(started, self.buffer.len());
+                let frame =
+                    timeout_at(until, self.body.frame()).await.or(Err(Problem::BodyTimeout))?;
+                (frame, started.elapsed())
+            }
+        };
+        let Some(frame) = frame else { return Ok(true) };
+        let frame = frame.map_err(|error| {
+            Problem::BodyIncomplete(format!("The request body broke off: {}.", chain(&error)))
+        })?;
+        let Ok(data) = frame.into_data() else { return Ok(false) };
+        let refusal = match data.len() > self.limit - self.buffer.len() {
+            true => Problem::BodyTooLarge(self.limit),
+            false if !self.buffer.add(&data) => Problem::Overloaded,
+            false => {
+                self.deadline.received(data.len(), waited);
+                return Ok(false);
+            }
+        };
+        self.body = prepend(data, std::mem::take(&mut self.body));
+        Err(refusal)
+    }
+
+    /// What has been read so far.
+    pub(super) fn bytes(&self) -> &[u8] {
+        self.buffer.as_ref()
+    }
+
+    pub(crate) fn into_bytes(self) -> Bytes {
+        self.buffer.into_bytes()
+    }
+
+    /// The body from its first byte, with the rest still streaming.
+    pub(crate) fn into_body(self) -> Body {
+        match self.buffer.len() {
+            0 => self.body,
+            _ => prepend(self.buffer.into_bytes(), self.body),
+        }
+    }
+}
+
+/// A body of `first`, followed by `rest`.
+pub(crate) fn prepend<B>(first: Bytes, rest: B) -> Body
+where
+    B: HttpBody<Data = Bytes> + Send + 'static,
+    B::Error: Into<axum::BoxError>,
+{
+    let first = futures::stream::once(async { Ok(Frame::data(first)) });
+    Body::new(StreamBody::new(first.chain(BodyStream::new(rest))))
+}

@@ -1,0 +1,179 @@
+//! Answers that flow to the client piece by piece.
+//!
+//! The head goes out at once. A task of its own then copies the body into a [`Buffer`], from which the
+//! client and each retry that joins read at their own pace. At the end of the body the task runs the step
+//! `record`, and **only then** do the readers get that end.
+//!
+//! `pump` reads the upstream. `join` is the side of a retry. `remote` and `relay` carry a stream to
+//! another gateway, with the `message`s that they exchange.
+
+mod join;
+mod message;
+mod pump;
+mod relay;
+mod remote;
+
+use std::pin::pin;
+use std::sync::Arc;
+
+use http::response::Parts;
+use http::{HeaderMap, HeaderValue, Response, header};
+use oncegate_core::{Identity, UnknownReason};
+use oncegate_http::upstream::ResponseBody;
+use oncegate_policy::InFlight;
+use tokio::sync::oneshot;
+
+pub(super) use self::join::Joiner;
+pub(super) use self::pump::CANCEL_DELAY;
+use self::pump::{Ending, pump};
+use super::context::Context;
+use super::permit::Dispatched;
+use super::reply::{LateOutcome, Reply};
+use super::stage::{CallOutcome, Called, Keyed, Recorded, ReplyContent};
+use super::stored_answer::to_stored;
+use super::{record, respond, settle};
+use crate::headers;
+use crate::live::{Break, Buffer, Joinable, Piece, Writer};
+use crate::outcome::Outcome;
+
+/// Starts the task of a stream, and returns the reply for the client that began it.
+pub(super) fn begin(
+    mut permit: Dispatched,
+    mut keyed: Box<Keyed>,
+    response: Response<ResponseBody>,
+) -> Reply {
+    let context = keyed.buffered.context.clone();
+    let (mut head, body) = response.into_parts();
+    let is_close_delimited = pump::is_close_delimited(&head);
+    oncegate_http::headers::strip_from_response(&mut head.headers);
+    // With a length, the client would see the end before the record is stored.
+    head.headers.remove(header::CONTENT_LENGTH);
+    permit.begin_stream();
+    keyed.buffered.free_body();
+    let charge = context.gateway.overload.stream_charge();
+    let (writer, reader) = Buffer::open(context.guard().max_answer, charge);
+    let (late_outcome, outcome) = oneshot::channel();
+    let running = Running::new(&keyed, &permit, &head, writer, late_outcome);
+    let own = Box::new(head.clone());
+    let kept_for = Some(keyed.plan.primary.retention);
+    context.gateway.spawn_tracked(Box::pin(async move {
+        let Running { context, writer, .. } = &running;
+        let ending =
+            permit.renewing(pin!(pump(context, &own, body, is_close_delimited, writer))).await;
+        running.settle(permit, keyed, own, ending).await;
+    }));
+    let body = join::body_of(&head.headers, join::Source::Local(reader));
+    let content = ReplyContent::Answer(Box::new(head), body);
+    let reply = respond::fresh(Recorded { context, outcome: Outcome::Fresh, content, kept_for });
+    Reply { late_outcome: Some(outcome), ..reply }
+}
+
+/// A stream whose record is not settled yet. If it is dropped, so is its permit, and the outcome is
+/// unknown.
+struct Running {
+    context: Context,
+    identity: Identity,
+    writer: Writer,
+    late_outcome: Option<oneshot::Sender<LateOutcome>>,
+}
+
+impl Running {
+    /// Counts the stream, and offers it to the retries that wait.
+    fn new(
+        keyed: &Keyed,
+        permit: &Dispatched,
+        head: &Parts,
+        writer: Writer,
+        late_outcome: oneshot::Sender<LateOutcome>,
+    ) -> Self {
+        let (context, planned) = (keyed.buffered.context.clone(), keyed.plan.primary);
+        let (gateway, guard) = (&context.gateway, context.guard());
+        gateway.metrics.streams_running.inc();
+        let claimed =
+            permit.reservation().records.iter().find(|own| own.identity == planned.identity);
+        if let (Some(claimed), InFlight::Wait(_)) = (claimed, context.protocol().in_flight(guard))
+            && settle::may_keep(guard, &head.headers)
+        {
+            let joinable = Joinable {
+                fingerprint: planned.fingerprint,
+                fence: claimed.claim.fence,
+                head: to_stored(&context, head, &[], None),
+                buffer: writer.buffer(),
+            };
+            gateway.streams.joinable.lock().insert(planned.identity, Arc::new(joinable));
+            keyed.plan.in_order().for_each(|planned| gateway.waiters.wake(&planned.identity));
+        }
+        Self { context, identity: planned.identity, writer, late_outcome: Some(late_outcome) }
+    }
+
+    /// Stores the record, and then lets the readers see the end.
+    async fn settle(
+        mut self,
+        permit: Dispatched,
+        keyed: Box<Keyed>,
+        head: Box<Parts>,
+        ending: Ending,
+    ) {
+        let operation = self.context.operation().as_str();
+        let (tail, mut trailers, outcome) = match ending {
+            Ending::Complete { tail, body, trailers, finding } => {
+                self.context.gateway.metrics.stream_ended(operation, "complete");
+                (tail, trailers.clone(), CallOutcome::Streamed { head, body, trailers, finding })
+            }
+            Ending::Cut(cut) => {
+                self.context.gateway.metrics.stream_ended(operation, cut.label());
+                tracing::warn!(operation, cause = %cut, "stream ended early");
+                record::record(Called {
+                    permit,
+                    keyed,
+                    outcome: CallOutcome::Ambiguous(cut.reason()),
+                })
+                .await;
+                return self.end_unknown(cut.reason());
+            }
+        };
+        let outcome = record::record(Called { permit, keyed, outcome }).await.outcome;
+        self.withdraw();
+        if let Some(sender) = self.late_outcome.take() {
+            let _ = sender.send(LateOutcome { outcome, reason: None });
+        }
+        if outcome == Outcome::NotStored {
+            return self.writer.close(Piece::Broken(Break::Interrupted));
+        }
+        // The head has said `fresh`.
+        if let Some(trailers) = trailers.as_deref_mut().filter(|_| outcome != Outcome::Fresh) {
+            trailers.insert(headers::STATUS, HeaderValue::from_static(outcome.as_str()));
+        }
+        self.writer.write(&tail);
+        self.writer.close(Piece::End(trailers.map(|trailers: Box<HeaderMap>| *trailers)));
+    }
+
+    fn end_unknown(&mut self, reason: UnknownReason) {
+        self.withdraw();
+        if let Some(sender) = self.late_outcome.take() {
+            let _ = sender
+                .send(LateOutcome { outcome: Outcome::Unknown, reason: Some(reason.as_str()) });
+            self.writer.close(Piece::Broken(Break::Unknown(reason)));
+        }
+    }
+
+    /// No retry joins from now on. A later execution of the same key may have taken the place already.
+    fn withdraw(&self) {
+        let mut joinable = self.context.gateway.streams.joinable.lock();
+        let is_own = |stream: &Arc<Joinable>| Arc::ptr_eq(&stream.buffer, &self.writer.buffer());
+        if joinable.get(&self.identity).is_some_and(is_own) {
+            joinable.remove(&self.identity);
+        }
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let gateway = &self.context.gateway;
+        gateway.metrics.streams_running.dec();
+        self.end_unknown(match gateway.drain_over.is_cancelled() {
+            true => UnknownReason::Drain,
+            false => UnknownReason::GatewayFailure,
+        });
+    }
+}

@@ -1,0 +1,124 @@
+//! A retry that waits for an execution joins its stream, in this gateway or in another one.
+
+use std::future::pending;
+
+use axum::body::Body;
+use futures::stream;
+use http::HeaderMap;
+use http_body_util::StreamBody;
+use hyper::body::Frame;
+use oncegate_core::Answer;
+use tokio::time::Instant;
+
+use super::relay;
+use super::remote::RemoteReader;
+use crate::exchange::protocol::{accepts_encoding, last_event_id, with_status_on_break};
+use crate::exchange::reply::Reply;
+use crate::exchange::respond;
+use crate::exchange::stage::Keyed;
+use crate::exchange::stored_answer::StoredHead;
+use crate::framing::{Framing, is_compressed};
+use crate::live::{Piece, Reader};
+
+/// Where the pieces of a stream come from.
+pub(super) enum Source {
+    Local(Reader),
+    Remote(Box<RemoteReader>),
+}
+
+/// The body that a client of a stream reads.
+pub(super) fn body_of(answer: &HeaderMap, source: Source) -> Body {
+    let frames = stream::unfold(Some(source), |source| async move {
+        let mut source = source?;
+        let piece = match &mut source {
+            Source::Local(reader) => reader.next().await,
+            Source::Remote(reader) => Box::pin(reader.next()).await,
+        };
+        match piece {
+            Piece::Data(data) => Some((Ok(Frame::data(data)), Some(source))),
+            Piece::End(trailers) => Some((Ok(Frame::trailers(trailers?)), None)),
+            Piece::Broken(why) => {
+                // After an error hyper discards what it has not written, so let it write first.
+                tokio::task::yield_now().await;
+                Some((Err(why), None))
+            }
+        }
+    });
+    with_status_on_break(answer, Body::new(StreamBody::new(frames)))
+}
+
+/// One waiting request's attempts to join.
+pub(crate) struct Joiner<'a> {
+    keyed: &'a Keyed,
+    is_allowed: bool,
+    /// Set once the other gateways have been asked.
+    remote: Option<Box<RemoteReader>>,
+}
+
+impl<'a> Joiner<'a> {
+    /// Call this before reserving: if this request executes, the other gateways must reach it.
+    pub(crate) fn new(keyed: &'a Keyed) -> Self {
+        relay::subscribe(&keyed.buffered.context.gateway);
+        let is_allowed = keyed.plan.proves_owner();
+        Self { keyed, is_allowed, remote: None }
+    }
+
+    /// Joins the stream, if it runs in this gateway.
+    pub(crate) fn join_here(&self) -> Option<Reply> {
+        let (request, planned) = (&self.keyed.buffered, &self.keyed.plan.primary);
+        let stream =
+            request.context.gateway.streams.joinable.lock().get(&planned.identity).cloned();
+        let stream =
+            stream.filter(|stream| self.is_allowed && stream.fingerprint == planned.fingerprint)?;
+        let stored = self.usable(stream.head.clone())?;
+        let reader =
+            stream.buffer.join(last_event_id(&request.view.headers, &stored.head.headers))?;
+        Some(self.reply(stored, Source::Local(reader)))
+    }
+
+    /// Asks the other gateways for the stream, unless that is done or the operation runs here.
+    pub(crate) async fn ask(&mut self, deadline: Instant) {
+        let (request, planned) = (&self.keyed.buffered, &self.keyed.plan.primary);
+        let gateway = &request.context.gateway;
+        let runs_here = gateway.in_flight.contains(&planned.identity)
+            || gateway.streams.joinable.lock().contains_key(&planned.identity);
+        if self.is_allowed && self.remote.is_none() && !runs_here {
+            let last_event = request.view.headers.get("last-event-id").map(|id| id.as_bytes());
+            self.remote = RemoteReader::ask(gateway, planned, last_event, deadline).await;
+        }
+    }
+
+    /// Forgets the question: the execution has ended, and the next one may be elsewhere.
+    pub(crate) fn reset(&mut self) {
+        self.remote = None;
+    }
+
+    /// Completes when another gateway has begun to send its stream. This is cancel-safe.
+    pub(crate) async fn join_there(&mut self) -> Reply {
+        let Some(remote) = &mut self.remote else { return pending().await };
+        let head = remote.head().await;
+        match (self.usable(head), self.remote.take()) {
+            (Some(stored), Some(remote)) => self.reply(stored, Source::Remote(remote)),
+            _ => {
+                self.is_allowed = false;
+                pending().await
+            }
+        }
+    }
+
+    /// `None` if the stream can be adapted to this retry only as a whole. It then waits for the replay.
+    fn usable(&self, head: Answer) -> Option<StoredHead> {
+        let (request, stored) = (&self.keyed.buffered, StoredHead::from(head));
+        let (retry, answer) = (&request.view.headers, &stored.head.headers);
+        let adapts = request.context.protocol().plugin().is_some_and(|plugin| plugin.adapts());
+        let is_readable =
+            !is_compressed(answer) && matches!(Framing::of(answer), Some(Framing::Text(_)));
+        let needs_reading = adapts || last_event_id(retry, answer).is_some();
+        (accepts_encoding(retry, answer) && (is_readable || !needs_reading)).then_some(stored)
+    }
+
+    fn reply(&self, stored: StoredHead, source: Source) -> Reply {
+        let body = body_of(&stored.head.headers, source);
+        respond::joined(&self.keyed.buffered, stored, body)
+    }
+}

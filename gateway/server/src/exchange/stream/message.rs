@@ -1,0 +1,119 @@
+//! The messages that carry a stream between gateways, through the store's channels.
+//!
+//! A reader sends [`Request`]s on the channel [`JOINS`], which all gateways hear. The gateway that has the
+//! stream sends [`Update`]s on the channel of the reader's gateway. Any message may be lost or come twice,
+//! so each names an offset in the stream. A message that cannot be read is ignored: its sender may be a
+//! later release.
+
+use serde::{Deserialize, Serialize};
+
+use crate::live::ReaderId;
+
+pub(super) const JOINS: &str = "joins";
+
+/// How many bytes may be under way to one reader.
+pub(super) const WINDOW: u64 = 256 << 10;
+
+/// Header lines as a record has them.
+pub(super) type Lines = Vec<(String, Vec<u8>)>;
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) enum Request {
+    Join(Join),
+    /// The reader has all before `offset`, and is still there.
+    Continue {
+        reader: ReaderId,
+        offset: u64,
+        wants_resend: bool,
+    },
+    Leave {
+        reader: ReaderId,
+    },
+}
+
+/// A retry waits for this operation.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct Join {
+    pub(super) reader: ReaderId,
+    pub(super) channel: String,
+    pub(super) identity: [u8; 32],
+    pub(super) fingerprint: (u8, [u8; 32]),
+    pub(super) last_event: Option<Vec<u8>>,
+    /// How long it waits for the stream to begin.
+    pub(super) wait_ms: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct Update {
+    /// Identifies the execution.
+    pub(super) fence: u64,
+    pub(super) offset: u64,
+    pub(super) content: Content,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) enum Content {
+    Head {
+        status: u16,
+        headers: Lines,
+    },
+    /// The bytes follow the JSON. Without bytes, it only shows that the sender is alive.
+    Data,
+    End {
+        trailers: Option<Lines>,
+    },
+    /// Holds the reason, if the outcome is unknown.
+    Broken {
+        unknown: Option<String>,
+    },
+}
+
+impl Request {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).unwrap_or_default()
+    }
+
+    pub(super) fn decode(message: &[u8]) -> Option<Self> {
+        serde_json::from_slice(message).ok()
+    }
+}
+
+impl Update {
+    /// The reader's id, one line of JSON, and the data.
+    pub(super) fn encode(&self, reader: ReaderId, data: &[u8]) -> Vec<u8> {
+        let json = serde_json::to_vec(self).unwrap_or_default();
+        [&reader.to_be_bytes()[..], &json, b"\n", data].concat()
+    }
+
+    pub(super) fn reader_of(message: &[u8]) -> Option<ReaderId> {
+        message.first_chunk().copied().map(ReaderId::from_be_bytes)
+    }
+
+    pub(super) fn decode(message: &[u8]) -> Option<(Self, &[u8])> {
+        let mut parts = message.get(size_of::<ReaderId>()..)?.splitn(2, |byte| *byte == b'\n');
+        Some((serde_json::from_slice(parts.next()?).ok()?, parts.next()?))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn fuzz_an_update_arrives_unchanged_and_other_bytes_are_ignored(
+            reader in any::<u64>(),
+            name in "[a-z\n\"]{0,5}",
+            data in prop::collection::vec(any::<u8>(), 0..40),
+        ) {
+            let content = Content::Head { status: 200, headers: vec![(name, data.clone())] };
+            let update = Update { fence: reader, offset: 7, content };
+            let message = update.encode(reader, &data);
+            prop_assert_eq!(Update::reader_of(&message), Some(reader));
+            prop_assert_eq!(Update::decode(&message), Some((update, &data[..])));
+            prop_assert!(Update::decode(&data).is_none() && Request::decode(&data).is_none());
+        }
+    }
+}

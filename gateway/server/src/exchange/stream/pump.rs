@@ -1,0 +1,184 @@
+//! Copies the body of a stream from the upstream into its buffer, within the route's limits.
+
+use std::future::pending;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::response::Parts;
+use http::{HeaderMap, Version, header};
+use http_body_util::BodyExt;
+use hyper::body::Frame;
+use oncegate_core::UnknownReason;
+use oncegate_http::errors::chain;
+use oncegate_http::upstream::ResponseBody;
+use oncegate_policy::OnDisconnect;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::{Instant, sleep_until};
+
+use crate::exchange::context::Context;
+use crate::exchange::protocol::Finding;
+use crate::framing::text::{TextFormat, is_line_end};
+use crate::framing::{Framing, is_compressed};
+use crate::live::Writer;
+
+/// Clients leave when they have the last event, which may be just before the end of the body. Such a
+/// stream is complete, and must not be cancelled.
+pub(crate) const CANCEL_DELAY: Duration = Duration::from_millis(250);
+
+/// How long the end of the body may take after the message that ends the call.
+const END_TIMEOUT: Duration = Duration::from_millis(250);
+
+pub(super) enum Ending {
+    Complete {
+        /// The bytes that are held back until the record is stored.
+        tail: Bytes,
+        /// The whole body, if it can be stored.
+        body: Option<Bytes>,
+        trailers: Option<Box<HeaderMap>>,
+        finding: Finding,
+    },
+    Cut(Cut),
+}
+
+/// Why a stream has no proper end. Its outcome is unknown.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Cut {
+    #[error("the upstream's answer broke off: {0}")]
+    Broken(String),
+    #[error("the upstream's answer is malformed or incomplete")]
+    Malformed,
+    #[error("its last reader has left, and the route cancels")]
+    Cancelled,
+    #[error("it has had no reader for `stream.continue_for`")]
+    TooLong,
+    #[error("it has sent `stream.continue_size` without a reader")]
+    TooLarge,
+    #[error("too many streams have no reader")]
+    TooMany,
+}
+
+impl Cut {
+    /// The reason that is stored in the record.
+    pub(super) fn reason(&self) -> UnknownReason {
+        match self {
+            Self::Broken(_) | Self::Malformed => UnknownReason::BrokenAnswer,
+            Self::TooLong => UnknownReason::UpstreamTimeout,
+            Self::Cancelled | Self::TooLarge | Self::TooMany => UnknownReason::ConnectionLost,
+        }
+    }
+
+    /// The label in metrics.
+    pub(super) fn label(&self) -> &'static str {
+        match self {
+            Self::Broken(_) | Self::Malformed => "broken",
+            Self::Cancelled => "cancelled",
+            Self::TooLong | Self::TooLarge | Self::TooMany => "limit",
+        }
+    }
+}
+
+/// The time since the last reader has left.
+struct Unattended {
+    deadline: Instant,
+    bytes: usize,
+    _permit: OwnedSemaphorePermit,
+}
+
+/// Reads the body to its end. Dropping the body earlier cancels the upstream's work.
+pub(super) async fn pump(
+    context: &Context,
+    head: &Parts,
+    mut body: ResponseBody,
+    is_close_delimited: bool,
+    writer: &Writer,
+) -> Ending {
+    let settings = context.guard().stream;
+    let (continues_for, when_over) = match settings.on_disconnect {
+        OnDisconnect::Continue => (settings.continue_for, Cut::TooLong),
+        OnDisconnect::Cancel => (CANCEL_DELAY, Cut::Cancelled),
+    };
+    let mut inspector = context.protocol().inspector(head, context.guard().max_answer);
+    let (mut unattended, mut end_deadline) = (None::<Unattended>, None);
+    let (mut last_byte, mut trailers) = (b'\n', None);
+    let result = loop {
+        if writer.has_readers() {
+            unattended = None;
+        } else if unattended.is_none() {
+            let Some(_permit) = context.gateway.streams.unattended_permit() else {
+                break Err(Cut::TooMany);
+            };
+            unattended =
+                Some(Unattended { deadline: Instant::now() + continues_for, bytes: 0, _permit });
+        }
+        let deadline = end_deadline.or(unattended.as_ref().map(|unattended| unattended.deadline));
+        let frame = tokio::select! {
+            biased;
+            () = until(deadline) => break Err(when_over),
+            frame = body.frame(), if writer.has_room() => frame,
+            () = writer.changed() => continue,
+        };
+        let data = match frame.map(|frame| frame.map(Frame::into_data)) {
+            None => break Ok(()),
+            Some(Err(error)) => break Err(Cut::Broken(chain(error.as_ref()))),
+            Some(Ok(Ok(data))) => data,
+            Some(Ok(Err(frame))) => {
+                trailers = frame.into_trailers().ok().map(Box::new);
+                continue;
+            }
+        };
+        last_byte = data.last().copied().unwrap_or(last_byte);
+        let size = data.len();
+        writer.write(&inspector.push(data).await);
+        if inspector.is_finished() {
+            break Ok(());
+        }
+        if inspector.has_last() {
+            end_deadline.get_or_insert_with(|| Instant::now() + END_TIMEOUT);
+        } else if let Some(Unattended { bytes, .. }) = &mut unattended {
+            *bytes += size;
+            if *bytes > settings.continue_size {
+                break Err(Cut::TooLarge);
+            }
+        }
+    };
+    drop(body);
+    match result {
+        _ if inspector.has_last() => {}
+        Err(cut) => return Ending::Cut(cut),
+        Ok(()) if !is_line_end(last_byte) && needs_line_end(head, is_close_delimited) => {
+            return Ending::Cut(Cut::Malformed);
+        }
+        Ok(()) => {}
+    }
+    let tail = inspector.take_tail().await;
+    let body = writer.whole(&tail);
+    match inspector.finding(body.as_ref(), trailers.as_deref()).await {
+        Finding::Malformed => Ending::Cut(Cut::Malformed),
+        finding @ (Finding::Nothing | Finding::Plugin(_) | Finding::Rpc(_)) => {
+            Ending::Complete { tail, body, trailers, finding }
+        }
+    }
+}
+
+async fn until(deadline: Option<Instant>) {
+    match deadline {
+        Some(deadline) => sleep_until(deadline).await,
+        None => pending().await,
+    }
+}
+
+/// Whether only the closing of the connection ends the body. A crash then looks like the end.
+pub(super) fn is_close_delimited(head: &Parts) -> bool {
+    let framing = [header::CONTENT_LENGTH, header::TRANSFER_ENCODING];
+    head.version < Version::HTTP_2 && !framing.iter().any(|name| head.headers.contains_key(name))
+}
+
+/// Whether a body that ends within a line was cut. The last line of NDJSON needs no ending.
+fn needs_line_end(head: &Parts, is_close_delimited: bool) -> bool {
+    match Framing::of(&head.headers) {
+        _ if is_compressed(&head.headers) => false,
+        Some(Framing::Text(TextFormat::Events)) => true,
+        Some(Framing::Text(TextFormat::Lines)) => is_close_delimited,
+        Some(Framing::Envelopes(_) | Framing::Opaque) | None => false,
+    }
+}

@@ -1,0 +1,199 @@
+//! Reads a stream that runs at another gateway.
+//!
+//! The reader tells that gateway how far it has come, once a second and after each half window. It asks
+//! again for what is lost. If that gateway is silent, the rest comes from the record, provided that this
+//! same execution has completed it.
+
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::HeaderMap;
+use oncegate_core::{Answer, Identity, State, UnknownReason};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout_at};
+
+use super::message::{Content, JOINS, Join, Lines, Request, Update, WINDOW};
+use super::relay;
+use crate::exchange::lookup::PlannedRecord;
+use crate::exchange::stored_answer::{StoredHead, append};
+use crate::gateway::Gateway;
+use crate::live::{Break, Piece, ReaderId};
+
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// After this many reports without a reply, the stream is interrupted.
+const UNANSWERED_MAX: u32 = 5;
+/// Messages that wait for a slow client. [`WINDOW`] limits their size.
+const INBOX_MAX: usize = 1024;
+
+pub(super) struct RemoteReader {
+    gateway: Arc<Gateway>,
+    id: ReaderId,
+    identity: Identity,
+    inbox: mpsc::Receiver<Vec<u8>>,
+    /// The execution, once its head has come.
+    fence: Option<u64>,
+    /// The reader has the bytes from `start` to `offset`, and `digest` is theirs.
+    start: u64,
+    offset: u64,
+    digest: blake3::Hasher,
+    /// The offset in the latest report, and whether that asked for a resend.
+    reported: (u64, bool),
+    next_report: Instant,
+    unanswered: u32,
+    /// The end, if the rest of the stream was taken from the record.
+    last: Option<Piece>,
+}
+
+impl RemoteReader {
+    /// Asks all gateways for the stream of an operation. `None` if the store carries no messages.
+    pub(super) async fn ask(
+        gateway: &Arc<Gateway>,
+        planned: &PlannedRecord,
+        last_event: Option<&[u8]>,
+        deadline: Instant,
+    ) -> Option<Box<Self>> {
+        let mut subscribed = relay::subscribe(gateway).clone();
+        let is_known = timeout_at(deadline, subscribed.wait_for(Option::is_some)).await;
+        let is_subscribed = (*is_known.ok()?.ok()?)?;
+        let (sender, inbox) = is_subscribed.then(|| mpsc::channel(INBOX_MAX))?;
+        let (gateway, id, now) = (Arc::clone(gateway), rand::random(), Instant::now());
+        gateway.streams.inboxes.lock().insert(id, sender);
+        let join = Join {
+            reader: id,
+            channel: gateway.streams.channel.clone(),
+            identity: planned.identity.0,
+            fingerprint: (planned.fingerprint.version, planned.fingerprint.digest),
+            last_event: last_event.map(<[u8]>::to_vec),
+            wait_ms: deadline.saturating_duration_since(now).as_millis() as u64,
+        };
+        let reader = Box::new(Self {
+            gateway,
+            id,
+            identity: planned.identity,
+            inbox,
+            fence: None,
+            start: 0,
+            offset: 0,
+            digest: blake3::Hasher::new(),
+            reported: (0, false),
+            next_report: now,
+            unanswered: 0,
+            last: None,
+        });
+        drop(reader.gateway.store.publish(JOINS, Request::Join(join).encode()).await);
+        Some(reader)
+    }
+
+    /// The head of the stream, when it begins. This is cancel-safe.
+    pub(super) async fn head(&mut self) -> Answer {
+        while let Some(message) = self.inbox.recv().await {
+            if let Some((Update { fence, offset, content: Content::Head { status, headers } }, _)) =
+                Update::decode(&message)
+            {
+                (self.fence, self.start, self.offset) = (Some(fence), offset, offset);
+                self.reported = (offset, false);
+                self.next_report = Instant::now() + REPORT_INTERVAL;
+                return Answer { status, headers, body: Vec::new() };
+            }
+        }
+        pending().await
+    }
+
+    pub(super) async fn next(&mut self) -> Piece {
+        loop {
+            if let Some(last) = self.last.take() {
+                return last;
+            }
+            if self.offset - self.reported.0 >= WINDOW / 2 || Instant::now() >= self.next_report {
+                if self.unanswered > 0 && self.inbox.is_empty() {
+                    if let Some(rest) = self.rest_from_record().await {
+                        return rest;
+                    }
+                    if self.unanswered >= UNANSWERED_MAX {
+                        return Piece::Broken(Break::Interrupted);
+                    }
+                }
+                self.report(self.unanswered > 0 && self.inbox.is_empty()).await;
+            }
+            let Ok(message) = timeout_at(self.next_report, self.inbox.recv()).await else {
+                continue;
+            };
+            let Some(message) = message else { return Piece::Broken(Break::Interrupted) };
+            let update =
+                Update::decode(&message).filter(|(update, _)| Some(update.fence) == self.fence);
+            let Some((Update { offset, content, .. }, data)) = update else { continue };
+            self.unanswered = 0;
+            // A message may repeat bytes that the reader has. If it begins after them, one was lost.
+            let Some(known) = self.offset.checked_sub(offset) else {
+                if self.reported != (self.offset, true) {
+                    self.report(true).await;
+                }
+                continue;
+            };
+            match (content, data.get(known as usize..)) {
+                (Content::Data, Some(new @ [_, ..])) => {
+                    self.offset += new.len() as u64;
+                    self.digest.update(new);
+                    return Piece::Data(Bytes::copy_from_slice(new));
+                }
+                (Content::Data | Content::Head { .. }, _) => {}
+                (Content::End { trailers }, _) => return Piece::End(trailers.map(trailers_of)),
+                (Content::Broken { unknown }, _) => {
+                    let reason = unknown.as_deref().and_then(UnknownReason::parse);
+                    return Piece::Broken(reason.map_or(Break::Interrupted, Break::Unknown));
+                }
+            }
+        }
+    }
+
+    async fn report(&mut self, wants_resend: bool) {
+        let request = Request::Continue { reader: self.id, offset: self.offset, wants_resend };
+        drop(self.gateway.store.publish(JOINS, request.encode()).await);
+        self.reported = (self.offset, wants_resend);
+        self.next_report = Instant::now() + REPORT_INTERVAL;
+        self.unanswered += 1;
+    }
+
+    /// `None` while the record does not show how this execution has ended.
+    async fn rest_from_record(&mut self) -> Option<Piece> {
+        let record = self.gateway.store.peek(&self.identity).await.ok()??;
+        if Some(record.claim.fence.0) != self.fence {
+            return Some(Piece::Broken(Break::Interrupted));
+        }
+        match record.state {
+            State::Completed { mut answer, .. } => {
+                let body = Bytes::from(std::mem::take(&mut answer.body));
+                // An operator or a probe may have completed the record with another answer.
+                let so_far = body.get(self.start as usize..self.offset as usize);
+                if so_far.map(blake3::hash) != Some(self.digest.finalize()) {
+                    return Some(Piece::Broken(Break::Interrupted));
+                }
+                self.last = Some(Piece::End(StoredHead::from(answer).trailers));
+                Some(Piece::Data(body.slice(self.offset as usize..)))
+            }
+            State::Unknown { reason, .. } => Some(Piece::Broken(Break::Unknown(reason))),
+            State::Claimed { .. }
+            | State::Dispatched { .. }
+            | State::Tombstone { .. }
+            | State::Expired { .. } => None,
+        }
+    }
+}
+
+fn trailers_of(lines: Lines) -> HeaderMap {
+    let mut trailers = HeaderMap::new();
+    lines.into_iter().for_each(|(name, value)| append(&mut trailers, &name, value));
+    trailers
+}
+
+impl Drop for RemoteReader {
+    fn drop(&mut self) {
+        self.gateway.streams.inboxes.lock().remove(&self.id);
+        if self.fence.is_some() {
+            let (gateway, leave) = (Arc::clone(&self.gateway), Request::Leave { reader: self.id });
+            tokio::spawn(async move { gateway.store.publish(JOINS, leave.encode()).await });
+        }
+    }
+}

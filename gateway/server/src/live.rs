@@ -1,0 +1,84 @@
+//! The streams that run in this gateway, and the readers that other gateways have in them.
+//!
+//! `exchange::stream` is the only user: it fills the buffers, and carries them between gateways.
+
+mod buffer;
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+
+use oncegate_core::{Answer, Fence, Fingerprint, Identity};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
+
+pub(crate) use self::buffer::{Break, Buffer, Piece, Reader, Writer};
+
+/// Streams without a reader. Each holds a connection to an upstream, and no client waits for it.
+const UNATTENDED_MAX: usize = 10_000;
+
+/// A running stream that retries may join.
+pub(crate) struct Joinable {
+    pub(crate) fingerprint: Fingerprint,
+    pub(crate) fence: Fence,
+    /// The head as it will be stored, without a body.
+    pub(crate) head: Answer,
+    pub(crate) buffer: Arc<Buffer>,
+}
+
+/// How far a reader at another gateway has come.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Progress {
+    pub(crate) offset: u64,
+    /// Whether it has missed what was sent after `offset`.
+    pub(crate) wants_resend: bool,
+}
+
+/// Identifies a reader among all gateways. It is random.
+pub(crate) type ReaderId = u64;
+
+pub(crate) struct LiveStreams {
+    /// The name of the channel on which this gateway's readers get their streams.
+    pub(crate) channel: String,
+    pub(crate) joinable: Table<Identity, Arc<Joinable>>,
+    /// Readers at other gateways, with the task that serves each. Removing one ends its task.
+    pub(crate) remote_readers: Table<ReaderId, watch::Sender<Progress>>,
+    /// Readers of this gateway in streams of other gateways.
+    pub(crate) inboxes: Table<ReaderId, mpsc::Sender<Vec<u8>>>,
+    /// Set by the first request that may wait. Becomes whether the store carries messages.
+    pub(crate) is_subscribed: OnceLock<watch::Receiver<Option<bool>>>,
+    unattended: Arc<Semaphore>,
+}
+
+impl Default for LiveStreams {
+    fn default() -> Self {
+        Self {
+            channel: format!("gateway-{:032x}", rand::random::<u128>()),
+            joinable: Table::default(),
+            remote_readers: Table::default(),
+            inboxes: Table::default(),
+            is_subscribed: OnceLock::new(),
+            unattended: Arc::new(Semaphore::new(UNATTENDED_MAX)),
+        }
+    }
+}
+
+impl LiveStreams {
+    /// The permit for a stream to continue without a reader, if there is one left.
+    pub(crate) fn unattended_permit(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.unattended).try_acquire_owned().ok()
+    }
+}
+
+/// A map behind a lock.
+pub(crate) struct Table<K, V>(Mutex<HashMap<K, V>>);
+
+impl<K, V> Default for Table<K, V> {
+    fn default() -> Self {
+        Self(Mutex::default())
+    }
+}
+
+impl<K, V> Table<K, V> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, HashMap<K, V>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
