@@ -4,8 +4,8 @@
 //! names, the framing of a body, an incomplete upload. The test upstream reads requests with the
 //! same [`Wire`].
 
-use std::io;
 use std::net::SocketAddr;
+use std::{fmt, io};
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -14,8 +14,16 @@ use crate::answer::Answer;
 use crate::wait::patiently;
 
 /// Header lines in the order of the wire. Names keep their spelling, values their bytes.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct Headers(pub Vec<(String, Vec<u8>)>);
+
+/// Values as text, so that the message of a failed test can be read.
+impl fmt::Debug for Headers {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let lines = self.0.iter().map(|(name, value)| (name, String::from_utf8_lossy(value)));
+        out.debug_map().entries(lines).finish()
+    }
+}
 
 impl Headers {
     /// Every value under this name, in order.
@@ -199,7 +207,7 @@ pub fn chunk_of(data: &[u8]) -> Vec<u8> {
 /// A connection to the gateway, kept open until dropped.
 pub struct Connection<S = TcpStream> {
     peer: SocketAddr,
-    wire: Wire<S>,
+    pub(crate) wire: Wire<S>,
 }
 
 impl Connection {
@@ -422,7 +430,7 @@ impl<S: AsyncRead + Unpin> Wire<S> {
         }
     }
 
-    async fn trailers(&mut self) -> io::Result<Headers> {
+    pub(crate) async fn trailers(&mut self) -> io::Result<Headers> {
         let mut trailers = Headers::default();
         loop {
             let line = self.line().await?;
@@ -448,7 +456,7 @@ impl<S: AsyncRead + Unpin> Wire<S> {
         Ok(self.unread.drain(..taken).collect())
     }
 
-    async fn some(&mut self) -> io::Result<Vec<u8>> {
+    pub(crate) async fn some(&mut self) -> io::Result<Vec<u8>> {
         if self.unread.is_empty() {
             self.fill().await?;
         }

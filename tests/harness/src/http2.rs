@@ -94,7 +94,10 @@ async fn upload_over(
     Ok(Answer { status, headers, body, trailers, framing: Framing::Frames, informational })
 }
 
-fn build(peer: SocketAddr, request: &Request) -> anyhow::Result<http::Request<Full<Bytes>>> {
+pub(crate) fn build(
+    peer: SocketAddr,
+    request: &Request,
+) -> anyhow::Result<http::Request<Full<Bytes>>> {
     let mut message = http::Request::builder()
         .method(request.method())
         .uri(format!("http://{peer}{}", request.target()));
@@ -118,7 +121,7 @@ async fn read(response: http::Response<hyper::body::Incoming>) -> anyhow::Result
     })
 }
 
-fn lines(map: &http::HeaderMap) -> Headers {
+pub(crate) fn lines(map: &http::HeaderMap) -> Headers {
     let line = |(name, value): (&http::HeaderName, &http::HeaderValue)| {
         (name.as_str().to_owned(), value.as_bytes().to_vec())
     };

@@ -27,6 +27,7 @@ pub mod http1;
 pub mod http2;
 pub mod issuer;
 pub mod languages;
+pub mod live;
 pub mod load;
 pub mod nginx;
 pub mod operator;

@@ -6,9 +6,10 @@ use std::process::{Command, Output};
 use std::time::SystemTime;
 
 use oncegate_tests::gateway::{Metrics, binary};
+use oncegate_tests::live::{LiveWorld, Reader, Version};
 use oncegate_tests::wait::until;
 use oncegate_tests::world::payment;
-use oncegate_tests::{Answer, Gateway, Policy, Upstream};
+use oncegate_tests::{Answer, Gateway, Policy, Request, Upstream};
 
 pub(crate) const ADMIN_TOKEN: &str = "operators-only-0123456789";
 
@@ -92,6 +93,18 @@ pub(crate) async fn retry_until_finished(gateway: &Gateway, key: &str) -> Answer
         (answer.outcome() != Some("in-progress")).then_some(answer)
     })
     .await
+}
+
+/// What [`retry_outcome`] returns for a retry that is executed.
+pub(crate) const RUNS: &str = "runs";
+
+/// Sends a retry, and returns its outcome or [`RUNS`]. An execution is broken off.
+pub(crate) async fn retry_outcome(world: &LiveWorld, request: &Request) -> String {
+    let mut reader = Reader::open(Version::Http2, world.gateways[0].address(), request).await;
+    tokio::select! {
+        _ = world.upstream.next_call() => RUNS.to_owned(),
+        head = reader.head() => head.outcome().unwrap_or("no outcome").to_owned(),
+    }
 }
 
 /// How often the upstream has executed this key.

@@ -153,19 +153,17 @@ case!(on both,
 );
 
 case!(on both,
-    /// A retry does not run again, and does not get the response without its trailers.
-    async fn a_response_with_trailers_is_forwarded_but_not_stored(store) {
+    /// Over HTTP/1.1, only a client that sends `TE: trailers` gets them.
+    async fn a_response_with_trailers_is_replayed_with_them(store) {
         let world = World::payments(store).await;
-        world.upstream.next(
-            Reply::status(200)
-                .header("Content-Type", "application/grpc")
-                .header("Trailer", "grpc-status")
-                .body("frame")
-                .trailer("grpc-status", "0"),
-        );
-        let first = world.send(payment(KEY).header("TE", "trailers")).await;
-        assert_eq!((first.status, first.text().as_str()), (200, "frame"), "{first:?}");
-        world.pay(KEY).await.is_problem(409, "answer-not-kept", "never");
+        world.upstream.next(Reply::status(200).header("Trailer", "X-Sum").body("answer").trailer("X-Sum", "42"));
+        let request = payment(KEY).header("TE", "trailers");
+        let first = world.send(request.clone()).await;
+        assert_eq!(first.is_fresh(200).trailers.one("X-Sum"), Some("42"), "{first:?}");
+        for replay in [world.send(request).await, world.gateway.send_h2(&payment(KEY)).await] {
+            assert_eq!(replay.is_replay_of(&first).trailers.one("X-Sum"), Some("42"), "{replay:?}");
+        }
+        world.pay(KEY).await.is_replay_of(&first);
         assert_eq!(world.upstream.runs(), 1);
     }
 );

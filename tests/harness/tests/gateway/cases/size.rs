@@ -1,5 +1,6 @@
 //! Size limits and streaming.
 
+use oncegate_tests::live::{Reader, Version};
 use oncegate_tests::policy::PAYMENTS;
 use oncegate_tests::wait::patiently;
 use oncegate_tests::world::{BODY, KEY, payment};
@@ -47,7 +48,7 @@ case!(on both,
 );
 
 case!(on both,
-    async fn an_event_stream_is_streamed_and_not_stored(store) {
+    async fn an_event_stream_flows_and_is_replayed(store) {
         let world = World::payments(store).await;
         let gate = Gate::new();
         world.upstream.next(
@@ -57,19 +58,12 @@ case!(on both,
                 .then_after(&gate, "data: 2\n\n")
                 .chunked(),
         );
-        let mut client = world.gateway.connect().await;
-        client.send(&payment(KEY)).await.expect("the request is sent");
-        let text = patiently("the first event while the second is held", async {
-            let head = client.answer_head("POST").await.expect("a head");
-            assert_eq!(head.status, 200, "{head:?}");
-            String::from_utf8_lossy(&client.next_bytes().await.expect("bytes")).into_owned()
-        })
-        .await;
-        assert!(text.contains("data: 1") && !text.contains("data: 2"), "{text:?}");
+        let mut client = Reader::open(Version::Http1, world.gateway.address(), &payment(KEY)).await;
+        client.reads("data: 1\n\n").await;
         gate.open();
-        let rest = patiently("the second event", async { client.next_bytes().await }).await;
-        assert!(String::from_utf8_lossy(&rest.expect("bytes")).contains("data: 2"));
-        world.pay(KEY).await.is_problem(409, "answer-not-kept", "never");
+        client.reads("data: 2\n\n").await;
+        let first = client.finish().await;
+        world.pay(KEY).await.is_replay_of(first.is_fresh(200));
         assert_eq!(world.upstream.runs(), 1);
     }
 );

@@ -7,4 +7,4 @@ mod data_loss;
 mod failover;
 mod outages;
 mod topologies;
-mod wire;
+pub(crate) mod wire;

@@ -14,7 +14,7 @@ const CLIENTS: usize = 4;
 
 /// Commands that do not depend on requests. `SET` checks every few seconds whether Redis accepts
 /// writes, and writes the heartbeat. `GET` reads metadata.
-const HOUSEKEEPING: &[&str] =
+pub(crate) const HOUSEKEEPING: &[&str] =
     &["PING", "HELLO", "CLIENT", "INFO", "CONFIG", "ROLE", "TIME", "SET", "GET", LEDGER];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

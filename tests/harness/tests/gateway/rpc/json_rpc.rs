@@ -1,0 +1,149 @@
+//! `builtin:json-rpc`: keys, ids, errors under 200, and batches.
+
+use oncegate_tests::live::Version::{Http1, Http2};
+use oncegate_tests::live::{LiveWorld, Reader};
+use oncegate_tests::{Request, StoreKind, case};
+use serde_json::{Value, json};
+
+use super::{JSON, answered, assert_refusal, error, json_of, message, post, result};
+use crate::common::{RUNS, retry_outcome};
+
+async fn start(store: StoreKind) -> LiveWorld {
+    let methods = "transfer = { param = \"/request_id\" }, send = { header = \"Idempotency-Key\" }, book = { derive = true }";
+    super::start(store, "builtin:json-rpc", &format!("{{ methods = {{ {methods} }} }}")).await
+}
+
+fn transfer(id: impl Into<Value>, key: &str) -> Value {
+    message(id, "transfer", json!({ "request_id": key, "amount": 5 }))
+}
+
+case!(on both,
+    /// Only the id changes: not the `id` inside the result, and no other byte.
+    async fn a_replay_and_a_waiting_retry_carry_their_own_id(store) {
+        let world = start(store).await;
+        let key = world.new_key();
+        let body = |id: &str| format!("{{ \"result\": {{\"id\":1,\"n\":1.50}}, \"id\": {id}, \"jsonrpc\":\"2.0\" }}");
+        let request = |id: &str| {
+            Request::post("/rpc").json(&transfer("ID", &key).to_string().replace("\"ID\"", id))
+        };
+        let (reader, call) = world.execute(Http1, &request("1")).await;
+        let last = world.gateways.last().expect("a gateway runs");
+        let mut waiting = Reader::open(Http2, last.address(), &request("\"waits\"")).await;
+        waiting.stays_silent().await;
+        call.answer(200, &[JSON], body("1")).await;
+        assert_eq!(reader.finish().await.is_fresh(200).text(), body("1"));
+        assert_eq!(waiting.finish().await.text(), body("\"waits\""));
+        for id in ["1", "22", "\"a \\\" b\"", "9007199254740993", "\"1\""] {
+            let replay = world.retry_over(Http1, &request(id)).await;
+            assert_eq!((replay.outcome(), replay.text()), (Some("replayed"), body(id)));
+        }
+    }
+);
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_method_has_its_own_source_of_keys_and_other_methods_pass() {
+    let world = start(StoreKind::Embedded).await;
+    let key = world.new_key();
+    let send = |id, to| post("rpc", &message(id, "send", json!([to]))).key(&key);
+    let book = |id, seat| post("rpc", &message(id, "book", json!({ "seat": seat })));
+    for (first, retry) in
+        [(send(1, "ana"), send(2, "ana")), (book(1, 7), book(2, 7)), (book(1, 8), book(2, 8))]
+    {
+        answered(&world, &first, &result(1, json!("done"))).await.is_fresh(200);
+        assert_eq!(json_of(&world.retry(&retry).await), result(2, json!("done")));
+    }
+    assert_refusal(&world.retry(&send(3, "ben")).await, 3, &["mismatch"]);
+
+    let read = post("rpc", &message(1, "balance", json!({ "request_id": key }))).key(&key);
+    for balance in [1, 2] {
+        answered(&world, &read, &result(1, json!(balance))).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn refusals_are_json_rpc_errors_with_the_id_of_the_refused_call() {
+    let world = start(StoreKind::Embedded).await;
+    let key = world.new_key();
+    let call = |id: &str| post("conflict", &transfer(id, &key));
+    let (reader, running) = world.execute(Http1, &call("first")).await;
+    assert_refusal(&world.retry(&call("<\"second\">")).await, "<\"second\">", &["in-progress"]);
+    drop(running);
+    assert_refusal(&reader.finish().await, "first", &["unknown"]);
+    assert_refusal(&world.retry(&call("third")).await, "third", &["unknown"]);
+    let keyless = post("rpc", &message(4, "transfer", json!({ "amount": 5 })));
+    assert_refusal(&world.retry(&keyless).await, 4, &["invalid", "refused"]);
+
+    // A server may read each of these as a transfer, so none may pass unprotected.
+    let params = format!("\"params\":{{\"request_id\":\"{key}\"}}");
+    for body in [
+        format!("{{\"jsonrpc\":\"2.0\",\"id\":1,\"method\":\"transfer\",{params}"),
+        format!(
+            "{{\"jsonrpc\":\"2.0\",\"id\":1,\"method\":\"balance\",\"method\":\"transfer\",{params}}}"
+        ),
+        format!(
+            "{{\"jsonrpc\":\"2.0\",\"id\":1,\"method\":\"transfer\",\"method\":\"balance\",{params}}}"
+        ),
+        format!("{{\"jsonrpc\":\"2.0\",\"id\":1,\"method\":\"tr\\u0061nsfer\",{params}}}"),
+    ] {
+        let answer = world.retry(&Request::post("/conflict").json(&body)).await;
+        assert!(json_of(&answer)["error"]["code"].is_i64(), "{body}: {answer:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_error_under_200_counts_by_its_code() {
+    let world = start(StoreKind::Embedded).await;
+    for (code, expected) in
+        [(-32700, RUNS), (-32600, RUNS), (-32601, RUNS), (-32603, "unknown"), (4001, "replayed")]
+    {
+        let key = world.new_key();
+        answered(&world, &post("rpc", &transfer(1, &key)), &error(1, code)).await;
+        let retry = post("rpc", &transfer(2, &key));
+        assert_eq!(retry_outcome(&world, &retry).await, expected, "{code}");
+        if expected != RUNS {
+            assert_eq!(json_of(&world.retry(&retry).await)["id"], 2, "{code}");
+        }
+    }
+    for garbage in ["<html>", "{\"jsonrpc\":\"2.0\",\"id\":1,\"error\":{\"code\":-32601"] {
+        let request = post("rpc", &transfer(1, &world.new_key()));
+        let (reader, call) = world.execute(Http1, &request).await;
+        call.answer(200, &[JSON], garbage).await;
+        reader.finish().await;
+        assert_ne!(retry_outcome(&world, &request).await, RUNS, "{garbage}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_notification_with_effects_runs_once() {
+    let world = start(StoreKind::Embedded).await;
+    let mut notification = transfer(1, &world.new_key());
+    notification.as_object_mut().expect("an object").remove("id");
+    let (reader, call) = world.execute(Http1, &post("rpc", &notification)).await;
+    call.answer(202, &[], "").await;
+    let first = reader.finish().await;
+    world.retry(&post("rpc", &notification)).await.is_replay_of(&first);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_batch_with_effects_runs_once_and_a_batch_of_reads_passes() {
+    let world = start(StoreKind::Embedded).await;
+    let reads =
+        post("rpc", &json!([message(1, "balance", json!([])), message(2, "rate", json!([]))]));
+    for number in [1, 2] {
+        answered(&world, &reads, &json!([result(1, json!(number)), result(2, json!(0))])).await;
+    }
+
+    // The retry swaps the ids, and the server answers in another order than it was asked.
+    let keys = [world.new_key(), world.new_key()];
+    let batch =
+        |a: u64, b: u64| post("rpc", &json!([transfer(a, &keys[0]), transfer(b, &keys[1])]));
+    let results = |a: u64, b: u64| json!([result(b, json!("second")), result(a, json!("first"))]);
+    answered(&world, &batch(1, 2), &results(1, 2)).await;
+    assert_eq!(json_of(&world.retry(&batch(2, 1)).await), results(2, 1));
+
+    // One call was not executed, but the other was.
+    let keys = [world.new_key(), world.new_key()];
+    let batch = post("rpc", &json!([transfer(1, &keys[0]), transfer(2, &keys[1])]));
+    answered(&world, &batch, &json!([error(1, -32601), result(2, json!("done"))])).await;
+    assert_ne!(retry_outcome(&world, &batch).await, RUNS);
+}
