@@ -11,6 +11,7 @@ pub mod kinds;
 pub mod live;
 pub mod play;
 pub mod release;
+pub mod streams;
 
 mod dump;
 mod files;

@@ -3,10 +3,10 @@
 
 use std::process::ExitCode;
 
-use oncegate_upgrades::fixtures;
 use oncegate_upgrades::kinds::Catalogue;
 use oncegate_upgrades::live::{self, Score};
 use oncegate_upgrades::release::Release;
+use oncegate_upgrades::{fixtures, streams};
 
 const USAGE: &str = "usage: upgrades test TEXT [VERSION…] | differences | stores VERSION
 `test` plays the kinds whose names contain TEXT, which may be empty";
@@ -63,6 +63,9 @@ async fn play(releases: &[Release], only: &str, restate: bool) -> ExitCode {
     let (catalogue, mut score) = (Catalogue::read(only), Score::default());
     for release in releases {
         live::run(release, &catalogue, restate, &mut score).await;
+        if "streams".contains(only) {
+            streams::run(release, &catalogue, &mut score).await;
+        }
     }
     let Score { kept, corrected, stated, broken } = score;
     println!(

@@ -74,11 +74,19 @@ fn reply(call: &Execution, run: usize) -> Reply {
             .header("Link", "</b>")
     };
     let body = format!("{{\"run\":{run}}}");
+    let events = || {
+        let reply = head(200).header("Content-Type", "text/event-stream");
+        reply.body(format!("data: {body}\n\n")).chunked()
+    };
+    let with_trailer = |reply: Reply| reply.header("Trailer", "X-Sum").trailer("X-Sum", "the-sum");
     match call.headers.one("X-Reply").unwrap_or("201") {
         // It breaks off after its first bytes, so no gateway can think that the request did not arrive.
         "lost" => Reply::raw("HTTP/1.1 20"),
         "large" => head(201).json(&(body + &" ".repeat(70_000))),
         "gzip" => head(201).header("Content-Encoding", "gzip").body(compressed(body.as_bytes())),
+        "events" => events(),
+        "events-and-trailers" => with_trailer(events()),
+        "trailers" => with_trailer(head(201).json(&body)),
         "204" => head(204),
         status => head(status.parse().expect("X-Reply is a status")).json(&body),
     }
