@@ -65,9 +65,12 @@ pub const BUILTINS: &[&str] = &[
     "composite",
     "fingerprint",
     "graphql",
+    "grpc",
     "header-key",
     "json-fields",
+    "json-rpc",
     "jwt-subject",
+    "mcp",
     "webhook-id",
 ];
 

@@ -19,6 +19,9 @@ pub const COMPONENTS: &[(&str, &[u8])] = components![
     "jwt-subject",
     "json-fields",
     "webhook-id",
+    "grpc",
+    "json-rpc",
+    "mcp",
 ];
 
 /// A built-in plugin as release 0.1.0 had it. The gateway runs it to find the records of that release.

@@ -8,13 +8,16 @@ use anyhow::{Context, Result};
 use crate::Generated;
 
 /// The built-in plugins; the source of `NAME` is `plugins/NAME`.
-const BUILT_IN: [&str; 7] = [
+const BUILT_IN: [&str; 10] = [
     "composite",
     "fingerprint",
     "graphql",
+    "grpc",
     "header-key",
     "json-fields",
+    "json-rpc",
     "jwt-subject",
+    "mcp",
     "webhook-id",
 ];
 

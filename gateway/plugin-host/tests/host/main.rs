@@ -7,6 +7,7 @@ mod fuzz_guests;
 mod hostile;
 mod hostile_modules;
 mod protocol;
+mod protocol_guests;
 mod reuse;
 mod settle_and_probe;
 mod snapshot;

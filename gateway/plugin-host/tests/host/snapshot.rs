@@ -32,6 +32,7 @@ async fn built_in_plugins_can_have_a_snapshot() {
         ("oncegate-jwt-subject", "{}"),
         ("oncegate-webhook-id", r#"{"style":"standard"}"#),
         ("oncegate-graphql", "{}"),
+        ("oncegate-mcp", r#"{"tools":{"*":{"derive":true}}}"#),
     ] {
         let plugin = load(&host, package, config).await.expect(package);
         assert!(plugin.starts_configured(), "{package}");

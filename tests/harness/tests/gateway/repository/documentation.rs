@@ -23,6 +23,8 @@ fn every_example_has_the_latest_edition() {
         "policies/demo.toml",
         "policies/examples/gateway.toml",
         "policies/examples/gift-cards.toml",
+        "policies/examples/json-rpc.toml",
+        "policies/examples/mcp.toml",
         "policies/examples/orders.toml",
         "policies/examples/overlap.toml",
         "policies/examples/own-plugin/tenant-order.toml",

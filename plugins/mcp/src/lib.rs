@@ -1,0 +1,6 @@
+//! `builtin:mcp`: guards tool calls of the Model Context Protocol. The code is in `plugins/rpc`.
+
+use oncegate_plugin_sdk::export;
+use oncegate_rpc::Mcp;
+
+export!(Mcp, interpret, refuse, remember, adapt);

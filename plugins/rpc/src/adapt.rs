@@ -1,0 +1,260 @@
+//! Fits a stored or running answer to a retry: its ids, its progress token and its session.
+//!
+//! Each call gets a label that does not depend on its id or its place in a batch. The first
+//! request's labels are remembered with its ids. A response goes to the retry's call with the same
+//! label. A call of the retry that the first request did not have gets an error, because it was
+//! never sent.
+
+use std::borrow::Cow;
+use std::ops::Range;
+
+use oncegate_plugin_sdk::protocol::{Edit, GatewayRefusal, Replay};
+use oncegate_plugin_sdk::{request, tools};
+
+use crate::json::Json;
+use crate::message::{BATCH_MAX, Kind, Message, answer_body, comparable, is_stream, request_body};
+use crate::request::{Call, Request};
+use crate::settings::{Dialect, Settings};
+use crate::{key, refuse};
+
+const SESSION: &str = "mcp-session-id";
+const PROGRESS: &str = "notifications/progress";
+
+/// The label of a request's only guarded call. The fingerprint has already compared that call.
+const SOLE: &str = "sole";
+
+/// One call of the first request or of the retry.
+struct Entry<'a> {
+    label: Cow<'a, str>,
+    id: Option<Json<'a>>,
+    token: Option<Json<'a>>,
+}
+
+/// A JSON array with an object for each call.
+pub(crate) fn remember(settings: &Settings) -> Result<Vec<u8>, String> {
+    let body = request_body()?;
+    let request = Request::read(&body, settings);
+    request.check_size()?;
+    let write = |entry: &Entry<'_>| {
+        let mut out = format!(r#"{{"label":"{}""#, entry.label).into_bytes();
+        for (name, value) in [(r#","id":"#, entry.id), (r#","token":"#, entry.token)] {
+            out.extend(value.iter().flat_map(|value| [name.as_bytes(), value.text].concat()));
+        }
+        out.push(b'}');
+        out
+    };
+    let entries: Vec<Vec<u8>> = entries(&request).iter().map(write).collect();
+    Ok([b"[", entries.join(&b',').as_slice(), b"]"].concat())
+}
+
+pub(crate) fn adapt(settings: &Settings, about: &Replay) -> Result<Vec<Edit>, String> {
+    let bytes = answer_body().ok_or("a message is too large to get the id of the retry")?;
+    let is_stream = is_stream();
+    let mut edits = Vec::new();
+    if settings.dialect == Dialect::Mcp && (!is_stream || bytes.is_empty()) {
+        // The TypeScript client adopts the session of any answer.
+        edits.push(match request::header(SESSION) {
+            Some(session) => Edit::SetHeader((SESSION.into(), session)),
+            None => Edit::RemoveHeader(SESSION.into()),
+        });
+    }
+    let Some(root) = Json::of(&bytes) else { return Ok(edits) };
+    let Some(messages) = Message::all(root) else { return Ok(edits) };
+    // Most messages of a stream are notifications, which need nothing of the retry.
+    let needs_retry = messages.iter().any(|message| match &message.kind {
+        Kind::Call { method, .. } => method == PROGRESS,
+        Kind::Result(_) | Kind::Error(_) => true,
+    });
+    let body = if needs_retry { request_body()? } else { Vec::new() };
+    let request = Request::read(&body, settings);
+    let first = remembered(&about.remembered);
+    let pairing = Pairing { first, retry: entries(&request), is_live: about.live };
+
+    let kept: Vec<_> = messages.iter().filter_map(|message| pairing.fit(message)).collect();
+    // In a stream, the errors go with the first response that the retry gets.
+    let is_due = !is_stream || messages.iter().any(|message| pairing.is_leading(message));
+    let errors = if is_due { pairing.errors(settings) } else { Vec::new() };
+    let count = kept.len() + errors.len();
+    if count == 0 {
+        edits.push(Edit::Drop);
+        return Ok(edits);
+    }
+    let is_general_error = !root.is_array() && messages.iter().all(Message::is_general_error);
+    let is_array = count > 1 || (request.is_batch && !is_stream && !is_general_error);
+
+    let mut out = Splices { edits, at: root.range().start, pending: Vec::new() };
+    let mut separator: &[u8] = if is_array { b"[" } else { b"" };
+    for Kept { message, change } in kept {
+        out.insert(std::mem::replace(&mut separator, b","));
+        match change {
+            Some((old, new)) => {
+                out.keep(message.start..old.start);
+                out.insert(new);
+                out.keep(old.end..message.end);
+            }
+            None => out.keep(message),
+        }
+    }
+    for error in errors {
+        out.insert(std::mem::replace(&mut separator, b","));
+        out.insert(&error);
+    }
+    out.insert(if is_array { b"]" } else { b"" });
+    out.keep(root.range().end..root.range().end);
+    Ok(out.edits)
+}
+
+fn entries<'a>(request: &Request<'a>) -> Vec<Entry<'a>> {
+    let targets = request.targets();
+    let mut digests: Vec<String> = Vec::new();
+    let mut entries = Vec::new();
+    for (index, call) in request.calls.iter().enumerate() {
+        let label = if matches!(targets[..], [(sole, _)] if sole == index) {
+            SOLE.into()
+        } else {
+            let digest = digest(call);
+            let repeats = digests.iter().filter(|earlier| **earlier == digest).count();
+            let label = format!("{digest}-{repeats}");
+            digests.push(digest);
+            label.into()
+        };
+        entries.push(Entry { label, id: call.id, token: call.progress_token() });
+    }
+    entries
+}
+
+fn digest(call: &Call<'_>) -> String {
+    let written = String::from_utf8_lossy(call.arguments.map_or(b"{}", |json| json.text));
+    let canonical = tools::canonical_json(&written).unwrap_or_else(|_| written.into_owned());
+    // As in the fingerprint, there is one form for "no arguments".
+    let arguments = if ["null", "[]"].contains(&canonical.as_str()) { "{}" } else { &canonical };
+    let key = key::sent(call).ok().flatten().unwrap_or_default();
+    let mut framed = Vec::new();
+    for part in [&*call.method, &*call.tool, &key, arguments] {
+        framed.extend((part.len() as u64).to_be_bytes());
+        framed.extend(part.as_bytes());
+    }
+    tools::hex(&tools::sha256(&framed)[..16])
+}
+
+fn remembered(bytes: &[u8]) -> Vec<Entry<'_>> {
+    let calls = Json::of(bytes).and_then(|root| root.elements(BATCH_MAX)).unwrap_or_default();
+    let entries = calls.into_iter().filter_map(|call| {
+        let [label, id, token] = call.members(["label", "id", "token"])?.values;
+        Some(Entry { label: label?.string()?, id, token })
+    });
+    entries.collect()
+}
+
+/// A message that the retry gets, with at most one value replaced.
+struct Kept<'a> {
+    message: Range<usize>,
+    change: Option<(Range<usize>, &'a [u8])>,
+}
+
+struct Pairing<'a> {
+    /// Empty for a record from before the route had this plugin.
+    first: Vec<Entry<'a>>,
+    retry: Vec<Entry<'a>>,
+    is_live: bool,
+}
+
+impl<'a> Pairing<'a> {
+    /// `None` leaves the message out.
+    fn fit(&self, message: &Message<'_>) -> Option<Kept<'a>> {
+        let change = match (&message.kind, message.id) {
+            (Kind::Call { method, params }, None) if method == PROGRESS => {
+                let token = (*params)?.at(&["progressToken"]).ok()??;
+                Some((token.range(), self.partner(token, |entry| entry.token)?.token?.text))
+            }
+            // The server no longer waits for an answer to its requests.
+            (Kind::Call { method, .. }, id) => {
+                let is_about_request = id.is_some() || method == "notifications/cancelled";
+                (self.is_live || !is_about_request).then_some(None)?
+            }
+            (Kind::Result(_) | Kind::Error(_), None) => None,
+            (Kind::Result(_) | Kind::Error(_), Some(id)) => {
+                match self.partner(id, |entry| entry.id).and_then(|entry| entry.id) {
+                    Some(new) => Some((id.range(), new.text)),
+                    None => message.is_general_error().then_some(None)?,
+                }
+            }
+        };
+        Some(Kept { message: message.json.range(), change })
+    }
+
+    /// The retry's call for the first request's call with this id or token.
+    fn partner(
+        &self,
+        value: Json<'_>,
+        field: fn(&Entry<'a>) -> Option<Json<'a>>,
+    ) -> Option<&Entry<'a>> {
+        let label = if self.first.len() <= 1 {
+            SOLE
+        } else {
+            let find = |is_equal: &dyn Fn(Json<'a>) -> bool| {
+                self.first.iter().find(|entry| field(entry).is_some_and(is_equal))
+            };
+            let rewritten = || {
+                let value = comparable(value);
+                find(&|other| comparable(other) == value)
+            };
+            &find(&|other| other.text == value.text).or_else(rewritten)?.label
+        };
+        self.retry.iter().find(|entry| entry.label == label)
+    }
+
+    fn has_response(&self, call: &Entry<'_>) -> bool {
+        call.label == SOLE
+            || self.first.iter().any(|entry| entry.label == call.label && entry.id.is_some())
+    }
+
+    /// Whether this is the response to the first of the retry's calls that has one.
+    fn is_leading(&self, message: &Message<'_>) -> bool {
+        let leading = self.retry.iter().find(|call| call.id.is_some() && self.has_response(call));
+        let id = message.id.filter(|_| message.is_response());
+        let partner = id.and_then(|id| self.partner(id, |entry| entry.id));
+        partner.zip(leading).is_some_and(|(partner, leading)| partner.label == leading.label)
+    }
+
+    /// The errors for the retry's calls that the first request did not have.
+    fn errors(&self, settings: &Settings) -> Vec<Vec<u8>> {
+        let error = |id: Json<'_>| {
+            let why = GatewayRefusal {
+                status: 409,
+                code: "not-forwarded".into(),
+                title: "Not sent: another call in this batch is a retry".into(),
+                detail: "Send this call again on its own.".into(),
+                retry: "same-key".into(),
+                retry_after_ms: None,
+                attributes: Vec::new(),
+            };
+            refuse::error(id.text, &why, settings)
+        };
+        let unsent = self.retry.iter().filter(|call| !self.has_response(call));
+        unsent.filter_map(|call| call.id).map(error).collect()
+    }
+}
+
+/// Builds a message from ascending ranges of the original and from new bytes, without copying the
+/// ranges.
+struct Splices {
+    edits: Vec<Edit>,
+    /// The end of the last range that was kept.
+    at: usize,
+    pending: Vec<u8>,
+}
+
+impl Splices {
+    fn insert(&mut self, bytes: &[u8]) {
+        self.pending.extend(bytes);
+    }
+
+    fn keep(&mut self, range: Range<usize>) {
+        if range.start > self.at || !self.pending.is_empty() {
+            let (offset, length) = (self.at as u64, (range.start - self.at) as u64);
+            self.edits.push(Edit::Splice((offset, length, std::mem::take(&mut self.pending))));
+        }
+        self.at = range.end;
+    }
+}

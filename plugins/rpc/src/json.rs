@@ -1,0 +1,293 @@
+//! Finds values in JSON text without copying them.
+//!
+//! A parser that builds a tree does not fit here. Ids must stay byte for byte, a replay needs their
+//! offsets, and a body of a megabyte must be read within a plugin's time limit. This reader checks
+//! only the arrays and objects that it is asked to open. The gateway validates a request in full.
+
+use std::borrow::Cow;
+use std::ops::Range;
+
+use memchr::memchr2;
+
+/// One value, as it is written in its document.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Json<'a> {
+    /// Not empty, and without white space around it.
+    pub(crate) text: &'a [u8],
+    /// Its offset in the document.
+    start: usize,
+}
+
+/// The members of an object that were asked for.
+pub(crate) struct Members<'a, const N: usize> {
+    pub(crate) values: [Option<Json<'a>>; N],
+    /// One of the names is repeated, or occurs in another letter case. Parsers disagree on such
+    /// members: Go's ignores the case.
+    pub(crate) is_ambiguous: bool,
+}
+
+/// A lookup met a member on which parsers disagree; see [`Members::is_ambiguous`].
+#[derive(Debug)]
+pub(crate) struct Ambiguous;
+
+impl<'a> Json<'a> {
+    /// The outermost value; `None` if there is only white space.
+    pub(crate) fn of(document: &'a [u8]) -> Option<Self> {
+        let start = skip_space(document, 0);
+        let text = document[start..].trim_ascii_end();
+        (!text.is_empty()).then_some(Self { text, start })
+    }
+
+    /// Its place in the document.
+    pub(crate) fn range(self) -> Range<usize> {
+        self.start..self.start + self.text.len()
+    }
+
+    pub(crate) fn is_null(self) -> bool {
+        self.text == b"null"
+    }
+
+    pub(crate) fn is_array(self) -> bool {
+        self.text.starts_with(b"[")
+    }
+
+    pub(crate) fn is_number(self) -> bool {
+        matches!(self.text.first(), Some(b'-' | b'0'..=b'9'))
+    }
+
+    pub(crate) fn is_string(self) -> bool {
+        self.text.starts_with(b"\"")
+    }
+
+    /// The content of a string.
+    pub(crate) fn string(self) -> Option<Cow<'a, str>> {
+        let text = str::from_utf8(self.text).ok()?;
+        let content = text.strip_prefix('"')?.strip_suffix('"')?;
+        if !content.contains('\\') {
+            return Some(content.into());
+        }
+        let Ok(serde_json::Value::String(content)) = serde_json::from_str(text) else {
+            return None;
+        };
+        Some(content.into())
+    }
+
+    pub(crate) fn integer(self) -> Option<i64> {
+        str::from_utf8(self.text).ok()?.parse().ok()
+    }
+
+    /// These members of an object; `None` for any other value.
+    pub(crate) fn members<const N: usize>(self, names: [&str; N]) -> Option<Members<'a, N>> {
+        let mut values = [None; N];
+        let is_ambiguous = self.find_members(&names, &mut values)?;
+        Some(Members { values, is_ambiguous })
+    }
+
+    /// The first `count_max` elements of an array; `None` for any other value.
+    pub(crate) fn elements(self, count_max: usize) -> Option<Vec<Self>> {
+        let mut elements = Vec::new();
+        self.visit(b'[', b']', &mut |_, element| {
+            if elements.len() < count_max {
+                elements.push(element);
+            }
+        })?;
+        Some(elements)
+    }
+
+    /// The value at the end of a path of member names and array indices.
+    pub(crate) fn at(self, path: &[impl AsRef<str>]) -> Result<Option<Self>, Ambiguous> {
+        let mut value = self;
+        for step in path.iter().map(AsRef::as_ref) {
+            let child = match (value.is_array(), step.parse::<usize>()) {
+                (true, Ok(index)) => value
+                    .elements(index.saturating_add(1))
+                    .and_then(|elements| elements.get(index).copied()),
+                _ => match value.members([step]) {
+                    Some(members) if members.is_ambiguous => return Err(Ambiguous),
+                    members => members.and_then(|members| members.values[0]),
+                },
+            };
+            let Some(child) = child else { return Ok(None) };
+            value = child;
+        }
+        Ok(Some(value))
+    }
+
+    /// Returns whether a member is ambiguous.
+    fn find_members(self, names: &[&str], values: &mut [Option<Self>]) -> Option<bool> {
+        let mut is_ambiguous = false;
+        self.visit(b'{', b'}', &mut |name, value| {
+            let Some(name) = name.and_then(Self::string) else { return };
+            for (wanted, found) in names.iter().zip(values.iter_mut()) {
+                if name == *wanted {
+                    is_ambiguous |= found.replace(value).is_some();
+                } else {
+                    is_ambiguous |= name.chars().map(fold).eq(wanted.chars().map(fold));
+                }
+            }
+        })?;
+        Some(is_ambiguous)
+    }
+
+    /// Calls `each` with the children of an array, or the names and children of an object. `None`
+    /// if the value is of another kind, or malformed.
+    fn visit(self, open: u8, close: u8, each: &mut dyn FnMut(Option<Self>, Self)) -> Option<()> {
+        let inner = self.text.strip_suffix(&[close]).filter(|text| text.first() == Some(&open))?;
+        let take = |at: &mut usize| {
+            let start = skip_space(inner, *at);
+            let end = end_of_value(inner, start)?;
+            *at = skip_space(inner, end);
+            Some(Self { text: &inner[start..end], start: self.start + start })
+        };
+        let mut at = skip_space(inner, 1);
+        if at == inner.len() {
+            return Some(());
+        }
+        loop {
+            let mut name = None;
+            if open == b'{' {
+                name = Some(take(&mut at).filter(|name| name.is_string())?);
+                (inner.get(at) == Some(&b':')).then(|| at += 1)?;
+            }
+            each(name, take(&mut at)?);
+            match inner.get(at) {
+                None => return Some(()),
+                Some(b',') => at += 1,
+                Some(_) => return None,
+            }
+        }
+    }
+}
+
+/// Appends `text` as a JSON string.
+pub(crate) fn write_string(text: &str, out: &mut Vec<u8>) {
+    out.extend(serde_json::Value::from(text).to_string().into_bytes());
+}
+
+/// Unicode's simple case folding, for the characters that it maps to ASCII.
+fn fold(character: char) -> char {
+    match character {
+        '\u{17f}' => 's',
+        '\u{212a}' => 'k',
+        other => other.to_ascii_lowercase(),
+    }
+}
+
+fn skip_space(text: &[u8], mut at: usize) -> usize {
+    while matches!(text.get(at), Some(b' ' | b'\t' | b'\n' | b'\r')) {
+        at += 1;
+    }
+    at
+}
+
+fn end_of_value(text: &[u8], start: usize) -> Option<usize> {
+    match text.get(start)? {
+        b'"' => end_of_string(text, start),
+        b'[' | b'{' => end_of_container(text, start),
+        _ => {
+            let is_scalar = |byte: &&u8| byte.is_ascii_alphanumeric() || b"+-.".contains(byte);
+            let length = text[start..].iter().take_while(is_scalar).count();
+            (length > 0).then_some(start + length)
+        }
+    }
+}
+
+fn end_of_string(text: &[u8], start: usize) -> Option<usize> {
+    let mut at = start + 1;
+    loop {
+        at += memchr2(b'"', b'\\', text.get(at..)?)?;
+        if text[at] == b'"' {
+            return Some(at + 1);
+        }
+        at += 2;
+    }
+}
+
+fn end_of_container(text: &[u8], mut at: usize) -> Option<usize> {
+    let mut depth = 0_usize;
+    loop {
+        match text.get(at)? {
+            b'"' => at = end_of_string(text, at)? - 1,
+            b'[' | b'{' => depth += 1,
+            b']' | b'}' if depth == 1 => return Some(at + 1),
+            b']' | b'}' => depth -= 1,
+            _ => {}
+        }
+        at += 1;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::{btree_map, vec};
+    use proptest::prelude::*;
+    use serde_json::Value;
+
+    use super::*;
+
+    fn json(text: &str) -> Json<'_> {
+        Json::of(text.as_bytes()).expect("a value")
+    }
+
+    #[test]
+    fn a_member_in_another_case_or_twice_is_ambiguous() {
+        let is_ambiguous = |text| json(text).members(["params"]).expect("an object").is_ambiguous;
+        for text in [r#"{"Params":1}"#, r#"{"paramſ":1}"#, r#"{"params":1,"p\u0061rams":2}"#] {
+            assert!(is_ambiguous(text), "{text}");
+        }
+        assert!(!is_ambiguous(r#"{"params":{"Params":1},"param":2,"A":3,"a":4}"#));
+    }
+
+    #[test]
+    fn a_malformed_object_has_no_members() {
+        for text in ["{", "}", r#"{"a":1,}"#, r#"{"a" 1}"#, r#"{"a":[1}"#, r#"{"a":1} {}"#, "{a:1}"]
+        {
+            assert!(json(text).members(["a"]).is_none(), "{text}");
+        }
+    }
+
+    fn any_json() -> impl Strategy<Value = Value> {
+        let text = || "[a-c\"\\\\{}\\[\\],: \né]{0,5}";
+        let leaf = prop_oneof![
+            Just(Value::Null),
+            any::<bool>().prop_map(Value::from),
+            any::<i64>().prop_map(Value::from),
+            text().prop_map(Value::from),
+        ];
+        leaf.prop_recursive(4, 32, 4, move |inner| {
+            prop_oneof![
+                vec(inner.clone(), 0..4).prop_map(Value::from),
+                btree_map(text(), inner, 0..4).prop_map(Value::from_iter),
+            ]
+        })
+    }
+
+    fn assert_same(document: &[u8], found: Json<'_>, expected: &Value) {
+        assert_eq!(&document[found.range()], found.text);
+        assert_eq!(&serde_json::from_slice::<Value>(found.text).expect("JSON"), expected);
+        assert_eq!(found.string().as_deref(), expected.as_str());
+        let members = expected.as_object().into_iter().flatten();
+        let elements = expected.as_array().into_iter().flatten().enumerate();
+        let children = members.map(|(name, child)| (name.clone(), child));
+        for (step, child) in children.chain(elements.map(|(at, child)| (at.to_string(), child))) {
+            assert_same(document, found.at(&[step]).expect("one member").expect("found"), child);
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn fuzz_every_value_is_found_as_serde_json_reads_it(value in any_json(), pretty: bool) {
+            let text = if pretty { format!(" {value:#}\n") } else { value.to_string() };
+            assert_same(text.as_bytes(), json(&text), &value);
+        }
+
+        #[test]
+        fn fuzz_values_of_malformed_text_lie_inside_it(text in "[\\[{][a1\"\\\\{}\\[\\],: ]{0,16}[\\]}]") {
+            let root = json(&text);
+            let members = root.members(["a"]).and_then(|members| members.values[0]);
+            for value in root.elements(8).into_iter().flatten().chain(members) {
+                prop_assert_eq!(&text.as_bytes()[value.range()], value.text);
+            }
+        }
+    }
+}

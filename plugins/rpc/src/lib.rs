@@ -1,0 +1,68 @@
+//! JSON-RPC 2.0 and the Model Context Protocol (MCP), for `builtin:json-rpc` and `builtin:mcp`.
+//!
+//! The two differ in what names an operation (the method, or the tool of a `tools/call`), and in
+//! which errors prove that nothing ran. Only the body decides what a request is: the headers
+//! `Mcp-Method` and `Mcp-Name` may be absent or disagree with it.
+
+mod adapt;
+mod derive;
+mod interpret;
+mod json;
+mod key;
+mod message;
+mod refuse;
+mod request;
+mod settings;
+
+use oncegate_plugin_sdk::protocol::{
+    Adapt, Edit, GatewayRefusal, Interpret, Interpretation, Refuse, Remember, Replay, Response,
+};
+use oncegate_plugin_sdk::{Decision, Manifest, Plugin, Problem, manifest};
+use settings::{Dialect, Settings};
+
+/// The plugin for either protocol.
+pub struct Rpc<const IS_MCP: bool>(Settings);
+
+/// `builtin:json-rpc`.
+pub type JsonRpc = Rpc<false>;
+
+/// `builtin:mcp`.
+pub type Mcp = Rpc<true>;
+
+impl<const IS_MCP: bool> Plugin for Rpc<IS_MCP> {
+    fn configure(config: &str) -> Result<(Self, Manifest), Vec<Problem>> {
+        let dialect = if IS_MCP { Dialect::Mcp } else { Dialect::JsonRpc };
+        let settings = Settings::read(config, dialect)?;
+        let manifest = manifest(dialect.name(), env!("CARGO_PKG_VERSION"));
+        let manifest = settings.bounds.needed(manifest.reads_body().decodes_body());
+        Ok((Self(settings), manifest.asks_for("the key that the policy names for this call")))
+    }
+
+    fn derive(&self) -> Result<Decision, String> {
+        derive::decide(&self.0)
+    }
+}
+
+impl<const IS_MCP: bool> Interpret for Rpc<IS_MCP> {
+    fn interpret(&self) -> Result<Option<Interpretation>, String> {
+        interpret::interpret(&self.0)
+    }
+}
+
+impl<const IS_MCP: bool> Refuse for Rpc<IS_MCP> {
+    fn refuse(&self, why: &GatewayRefusal) -> Result<Option<Response>, String> {
+        refuse::refuse(&self.0, why)
+    }
+}
+
+impl<const IS_MCP: bool> Remember for Rpc<IS_MCP> {
+    fn remember(&self) -> Result<Vec<u8>, String> {
+        adapt::remember(&self.0)
+    }
+}
+
+impl<const IS_MCP: bool> Adapt for Rpc<IS_MCP> {
+    fn adapt(&self, about: &Replay) -> Result<Vec<Edit>, String> {
+        adapt::adapt(&self.0, about)
+    }
+}

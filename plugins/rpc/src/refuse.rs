@@ -1,0 +1,72 @@
+//! Writes the gateway's refusals as JSON-RPC errors.
+//!
+//! They have status 200. With any other status the TypeScript SDK of MCP throws an HTTP error
+//! without the JSON-RPC code, and version 1 of the Python SDK raises it outside the call.
+
+use oncegate_plugin_sdk::protocol::{GatewayRefusal, Response, response};
+
+use crate::json::write_string;
+use crate::key;
+use crate::message::request_body;
+use crate::request::Request;
+use crate::settings::Settings;
+
+/// The first code that JSON-RPC leaves to servers. The Universal Commerce Protocol requires it for
+/// a reused key.
+const SERVER_ERROR: i64 = -32000;
+
+pub(crate) fn refuse(
+    settings: &Settings,
+    why: &GatewayRefusal,
+) -> Result<Option<Response>, String> {
+    // Clients refresh their token when they see these statuses.
+    if [401, 403].contains(&why.status) {
+        return Ok(None);
+    }
+    let body = request_body()?;
+    let request = Request::read(&body, settings);
+    let mut why = why.clone();
+    if why.code == "key-missing"
+        && let Some(advice) = key::advice(&request, settings.dialect)
+    {
+        why.detail = advice;
+    }
+    let ids = request.calls.iter().filter_map(|call| call.id);
+    let fits = request.check_size().is_ok();
+    let ids = ids.filter(|id| fits && is_json(id.text));
+    let errors: Vec<Vec<u8>> = ids.map(|id| error(id.text, &why, settings)).collect();
+    let (status, body) = match errors.as_slice() {
+        // No call waits for a response, so only the status can tell the client.
+        [] => (why.status, error(b"null", &why, settings)),
+        [error] if !request.is_batch => (200, error.clone()),
+        errors => (200, [b"[", errors.join(&b',').as_slice(), b"]"].concat()),
+    };
+    Ok(Some(response(status, "application/json", body)))
+}
+
+/// The error response to the call with this id.
+pub(crate) fn error(id: &[u8], why: &GatewayRefusal, settings: &Settings) -> Vec<u8> {
+    let code = settings.refusal_code(&why.code).unwrap_or(match why.code.as_str() {
+        "malformed-json" => -32700,
+        "malformed-call" | "batch-refused" => -32600,
+        _ => SERVER_ERROR,
+    });
+    let mut out = [br#"{"jsonrpc":"2.0","id":"#, id].concat();
+    out.extend(format!(r#","error":{{"code":{code},"message":"#).bytes());
+    // A model sees only the message, so it has the advice too.
+    write_string(format!("{}. {}", why.title, why.detail).trim_end(), &mut out);
+    out.extend(br#","data":{"code":"#);
+    write_string(&why.code, &mut out);
+    out.extend(br#","retry":"#);
+    write_string(&why.retry, &mut out);
+    if let Some(pause) = why.retry_after_ms {
+        out.extend(format!(r#","retry_after_ms":{pause}"#).bytes());
+    }
+    out.extend(format!(r#","status":{}}}}}}}"#, why.status).bytes());
+    out
+}
+
+/// The id of a malformed request may itself be malformed.
+fn is_json(id: &[u8]) -> bool {
+    str::from_utf8(id).is_ok_and(|id| serde_json::from_str::<serde_json::Value>(id).is_ok())
+}

@@ -1,0 +1,130 @@
+//! The calls in a request body, and which of them the policy guards.
+
+use std::borrow::Cow;
+
+use crate::json::Json;
+use crate::message::BATCH_MAX;
+use crate::settings::{Dialect, Settings, Sources};
+
+/// The most members of a batch that has a guarded call.
+const GUARDED_BATCH_MAX: usize = 100;
+
+/// The ids and progress tokens of a guarded request together. They are stored with its answer.
+const IDS_BYTES_MAX: usize = 32 * 1024;
+
+/// Why a request cannot be read without doubt.
+pub(crate) const AMBIGUOUS: &str =
+    "A member of the request is repeated, or written in another letter case.";
+
+/// One request, notification or response of the client.
+#[derive(Default)]
+pub(crate) struct Call<'a> {
+    /// `None` for a notification, and for a response: the server answers neither.
+    pub(crate) id: Option<Json<'a>>,
+    pub(crate) method: Cow<'a, str>,
+    /// The tool of MCP's `tools/call`.
+    pub(crate) tool: Cow<'a, str>,
+    /// The arguments of a tool, or else `params`.
+    pub(crate) arguments: Option<Json<'a>>,
+    /// MCP's `_meta`.
+    pub(crate) meta: Option<Json<'a>>,
+    /// Where its key is, if it is guarded.
+    pub(crate) sources: Option<&'a Sources>,
+}
+
+pub(crate) struct Request<'a> {
+    pub(crate) calls: Vec<Call<'a>>,
+    pub(crate) is_batch: bool,
+    /// Why a server might read other calls than these.
+    pub(crate) doubt: Option<&'static str>,
+}
+
+impl<'a> Request<'a> {
+    /// Reads as much as it can, because a refusal needs the ids of a malformed request too.
+    pub(crate) fn read(body: &'a [u8], settings: &'a Settings) -> Self {
+        let root = Json::of(body);
+        let batch = root.and_then(|root| root.elements(BATCH_MAX + 1));
+        let mut request = Self { calls: Vec::new(), is_batch: batch.is_some(), doubt: None };
+        let members = batch.unwrap_or_else(|| root.into_iter().collect());
+        if members.len() > BATCH_MAX {
+            request.doubt = Some("A batch may have at most 10000 members.");
+            return request;
+        }
+        for member in members {
+            let mut call = Call::default();
+            request.doubt = request.doubt.or(call.read(member, settings).err());
+            request.calls.push(call);
+        }
+        request
+    }
+
+    /// The calls that the record is about: the guarded ones. If there is none, another plugin of
+    /// the route has found a key, and that key is for all calls.
+    pub(crate) fn targets(&self) -> Vec<(usize, &Call<'a>)> {
+        let has_guarded = self.has_guarded();
+        let is_target = |(_, call): &(usize, &Call<'a>)| call.sources.is_some() || !has_guarded;
+        self.calls.iter().enumerate().filter(is_target).collect()
+    }
+
+    pub(crate) fn has_guarded(&self) -> bool {
+        self.calls.iter().any(|call| call.sources.is_some())
+    }
+
+    /// Checks that the ids can be stored, and repeated in an answer.
+    pub(crate) fn check_size(&self) -> Result<(), &'static str> {
+        if self.calls.len() > GUARDED_BATCH_MAX {
+            return Err("A batch with a guarded call may have at most 100 members.");
+        }
+        let ids = self.calls.iter().flat_map(|call| [call.id, call.progress_token()]).flatten();
+        match ids.map(|id| id.text.len()).sum::<usize>() > IDS_BYTES_MAX {
+            true => Err("The ids and progress tokens of a request may have 32 KiB together."),
+            false => Ok(()),
+        }
+    }
+}
+
+impl<'a> Call<'a> {
+    pub(crate) fn progress_token(&self) -> Option<Json<'a>> {
+        let [token] = self.meta?.members(["progressToken"])?.values;
+        token.filter(|token| token.is_string() || token.is_number())
+    }
+
+    fn read(&mut self, json: Json<'a>, settings: &'a Settings) -> Result<(), &'static str> {
+        let members = json.members(["id", "method", "params"]);
+        let members = members.ok_or("A JSON-RPC message must be an object.")?;
+        let [id, method, params] = members.values;
+        let is_valid = |id: &Json<'_>| id.is_string() || id.is_number() || id.is_null();
+        self.id = id.filter(|id| is_valid(id) && (method.is_some() || members.is_ambiguous));
+        if members.is_ambiguous {
+            return Err(AMBIGUOUS);
+        }
+        let Some(method) = method else { return Ok(()) };
+        self.method = method.string().ok_or("The method must be a string.")?;
+        self.arguments = params;
+        self.sources = match settings.dialect {
+            Dialect::JsonRpc => settings.sources(&self.method),
+            Dialect::Mcp if self.method == "tools/call" => {
+                self.read_tool(params)?;
+                settings.sources(&self.tool)
+            }
+            Dialect::Mcp => None,
+        };
+        match self.sources.is_some() && id.is_some_and(|id| !is_valid(&id)) {
+            true => Err("The id must be a string or a number."),
+            false => Ok(()),
+        }
+    }
+
+    fn read_tool(&mut self, params: Option<Json<'a>>) -> Result<(), &'static str> {
+        const NO_NAME: &str = "The params of tools/call must be an object with a string `name`.";
+        let members = params.and_then(|params| params.members(["name", "arguments", "_meta"]));
+        let members = members.ok_or(NO_NAME)?;
+        if members.is_ambiguous {
+            return Err(AMBIGUOUS);
+        }
+        let [name, arguments, meta] = members.values;
+        self.tool = name.and_then(Json::string).ok_or(NO_NAME)?;
+        (self.arguments, self.meta) = (arguments, meta);
+        Ok(())
+    }
+}

@@ -1,0 +1,216 @@
+//! An example of a protocol plugin: SOAP 1.1 and 1.2 with WS-Addressing. The gateway knows nothing
+//! of XML; all that it needs is said through the five exports below.
+
+mod envelope;
+mod fault;
+
+use envelope::{Envelope, Leaf, Name, SOAP_1_1, SOAP_1_2, is_utf_8};
+use oncegate_client_key::{ClientKey, Syntax};
+use oncegate_plugin_sdk::body::BodyError;
+use oncegate_plugin_sdk::protocol::{
+    Adapt, Edit, GatewayRefusal, Interpret, Interpretation, Refuse, Remember, Replay, Response,
+    interpretation,
+};
+use oncegate_plugin_sdk::{
+    Config, Decision, KeySource, Manifest, Meaning, Part, Plugin, Problem, answer, bad_request,
+    body, export, manifest, request, tools, track,
+};
+use quick_xml::escape::escape;
+
+/// The gateway accepts no longer key.
+const KEY_BYTES_MAX: usize = 255;
+
+/// The longest `MessageID` that is repeated in an answer.
+const MESSAGE_ID_BYTES_MAX: usize = 2048;
+
+struct Soap {
+    source: Source,
+    /// The meaning of a Client or Sender fault.
+    sender_faults: Meaning,
+}
+
+/// Where the key is.
+enum Source {
+    MessageId,
+    Header(ClientKey),
+    Element(Name),
+}
+
+impl Plugin for Soap {
+    fn configure(config: &str) -> Result<(Self, Manifest), Vec<Problem>> {
+        let mut config = Config::read(config)?;
+        let (source, asked) = read_source(&mut config);
+        let sender_faults = match config.text("sender_faults").as_deref() {
+            None | Some("store") => Meaning::Store,
+            Some("release") => Meaning::Release,
+            Some(_) => {
+                config.problem("/sender_faults", "must be \"store\" or \"release\"");
+                Meaning::Store
+            }
+        };
+        config.finish()?;
+        let manifest = manifest("soap", env!("CARGO_PKG_VERSION")).reads_body().decodes_body();
+        Ok((Self { source, sender_faults }, manifest.asks_for(asked)))
+    }
+
+    fn derive(&self) -> Result<Decision, String> {
+        let content_type = body::content_type().unwrap_or_default();
+        if parameter(&content_type, "charset").is_some_and(|name| !is_utf_8(name)) {
+            return Ok(bad_request("malformed-envelope", "The charset must be UTF-8."));
+        }
+        if content_type.to_ascii_lowercase().starts_with("multipart/") {
+            let rule = "This route does not support attachments (MTOM). Send a plain envelope.";
+            return Ok(bad_request("malformed-envelope", rule));
+        }
+        let envelope = self.request();
+        if let Some(rule) = envelope.error {
+            return Ok(bad_request("malformed-envelope", rule));
+        }
+        let mut decision = match &self.source {
+            Source::MessageId => key_in(&envelope.message_ids),
+            Source::Element(_) => key_in(&envelope.keys),
+            Source::Header(key) => key.decide(&request::header_values(&key.header)),
+        };
+        if let Decision::Track(tracking) = &mut decision {
+            // A server may dispatch by the action in any of its three places.
+            let soap_action = request::header("soapaction").unwrap_or_default();
+            let action = parameter(&content_type, "action").unwrap_or_default();
+            let in_envelope = envelope.actions.iter().map(|action| action.text.as_str());
+            let actions = [soap_action.trim_matches('"'), action].into_iter().chain(in_envelope);
+            let actions = actions.collect::<Vec<_>>().join("\n");
+            let digest = |bytes: &[u8]| Part::Bytes(tools::sha256(bytes));
+            tracking.fingerprint =
+                vec![Part::Path, Part::Query, digest(actions.as_bytes()), digest(&envelope.body)];
+        }
+        Ok(decision)
+    }
+}
+
+impl Interpret for Soap {
+    /// SOAP 1.1 sends every fault with status 500, so the status alone would make each one unknown.
+    fn interpret(&self) -> Result<Option<Interpretation>, String> {
+        // These statuses say more than a fault that comes with them.
+        if [401, 403, 429].contains(&answer::status()) {
+            return Ok(None);
+        }
+        let envelope = Envelope::read(&read_all(answer::read), None);
+        let meaning = envelope.is_fault.then(|| fault::meaning(&envelope, self.sender_faults));
+        Ok(meaning.map(|meaning| interpretation(meaning, true)))
+    }
+}
+
+impl Refuse for Soap {
+    fn refuse(&self, why: &GatewayRefusal) -> Result<Option<Response>, String> {
+        if [401, 403].contains(&why.status) {
+            return Ok(None);
+        }
+        let envelope = self.request();
+        let content_type = body::content_type().unwrap_or_default().to_ascii_lowercase();
+        let by_type = if content_type.contains("soap+xml") { SOAP_1_2 } else { SOAP_1_1 };
+        let relates_to = envelope.addressing.zip(message_id(&envelope));
+        Ok(Some(fault::write(why, envelope.version.unwrap_or(by_type), relates_to)))
+    }
+}
+
+impl Remember for Soap {
+    fn remember(&self) -> Result<Vec<u8>, String> {
+        let envelope = self.request();
+        Ok(message_id(&envelope).unwrap_or_default().into())
+    }
+}
+
+impl Adapt for Soap {
+    /// Makes a `RelatesTo` that names the first request name the retry.
+    fn adapt(&self, about: &Replay) -> Result<Vec<Edit>, String> {
+        let retry = self.request();
+        let id = message_id(&retry);
+        if about.remembered.is_empty() || id.map(str::as_bytes) == Some(&about.remembered) {
+            return Ok(Vec::new());
+        }
+        let edit = |relates_to: &Leaf| {
+            let (range, text) = match id {
+                Some(id) => (&relates_to.inner, escape(id).into_owned()),
+                None => (&relates_to.outer, String::new()),
+            };
+            Edit::Splice((range.start as u64, range.len() as u64, text.into()))
+        };
+        let stored = Envelope::read(&read_all(answer::read), None);
+        let to_first = |relates_to: &&Leaf| relates_to.text.as_bytes() == about.remembered;
+        Ok(stored.relates_to.iter().filter(to_first).map(edit).collect())
+    }
+}
+
+export!(Soap, interpret, refuse, remember, adapt);
+
+impl Soap {
+    fn request(&self) -> Envelope {
+        let key = match &self.source {
+            Source::Element(name) => Some(name),
+            Source::MessageId | Source::Header(_) => None,
+        };
+        Envelope::read(&read_all(body::read), key)
+    }
+}
+
+/// The source of the key, and what to tell a client that sends none.
+fn read_source(config: &mut Config) -> (Source, String) {
+    match (config.text("header"), config.text("element")) {
+        (None, None) => (Source::MessageId, "the WS-Addressing header MessageID".into()),
+        (Some(header), element) => {
+            let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+            if header.is_empty() || !header.bytes().all(is_allowed) {
+                config.problem("/header", "is not a header name");
+            }
+            if element.is_some() {
+                config.problem("/element", "cannot be set together with `header`");
+            }
+            let (syntax, max_bytes) = (Syntax::Lenient, KEY_BYTES_MAX);
+            let key = ClientKey { header, required: false, syntax, max_bytes };
+            let asked = key.asked();
+            (Source::Header(key), asked)
+        }
+        (None, Some(element)) => {
+            let name = element.strip_prefix('{').and_then(|rest| rest.split_once('}'));
+            let (namespace, local) = name.unwrap_or_default();
+            if local.is_empty() || local.contains([':', '/', ' ']) {
+                let rule = "must be written as {namespace}name, or {}name without a namespace";
+                config.problem("/element", rule);
+            }
+            (Source::Element((namespace.into(), local.into())), format!("the element {element}"))
+        }
+    }
+}
+
+/// An empty element is no key.
+fn key_in(elements: &[Leaf]) -> Decision {
+    match elements {
+        [] => Decision::Pass,
+        [key] if key.text.is_empty() => Decision::Pass,
+        [key] if key.text.len() <= KEY_BYTES_MAX => track(KeySource::Client(key.text.clone())),
+        [_] => bad_request("key-invalid", "The key is longer than 255 bytes."),
+        _ => bad_request("key-invalid", "The envelope has the element with the key twice."),
+    }
+}
+
+/// The first `MessageID`, if it can be written into an answer.
+fn message_id(envelope: &Envelope) -> Option<&str> {
+    let id = envelope.message_ids.first()?.text.as_str();
+    let is_text = !id.contains(|c: char| c.is_control() || matches!(c, '\u{fffe}' | '\u{ffff}'));
+    (is_text && (1..=MESSAGE_ID_BYTES_MAX).contains(&id.len())).then_some(id)
+}
+
+/// A parameter of a `Content-Type`, without quotes.
+fn parameter<'a>(content_type: &'a str, name: &str) -> Option<&'a str> {
+    let mut parameters = content_type.split(';').filter_map(|one| one.split_once('='));
+    let (_, value) = parameters.find(|(known, _)| known.trim().eq_ignore_ascii_case(name))?;
+    Some(value.trim().trim_matches('"'))
+}
+
+/// A whole body. It is empty if it is too large to be shown.
+fn read_all(read: fn(u64, u32) -> Result<Vec<u8>, BodyError>) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    while let Some(more) = read(bytes.len() as u64, u32::MAX).ok().filter(|more| !more.is_empty()) {
+        bytes.extend(more);
+    }
+    bytes
+}
