@@ -270,7 +270,7 @@ pub(crate) fn leave_out(who: Contender, why: &anyhow::Error) {
 }
 
 /// A rewrite of the append-only file during a run would distort the current turn.
-fn syncing(fsync: &str) -> RedisServer {
+pub(crate) fn syncing(fsync: &str) -> RedisServer {
     RedisServer::builder()
         .config("appendfsync", fsync)
         .config("auto-aof-rewrite-percentage", "0")

@@ -23,6 +23,7 @@ mod report;
 mod rounds;
 mod series;
 mod start;
+mod streams;
 mod targets;
 mod trials;
 mod versions;

@@ -41,11 +41,27 @@ pub(crate) fn upstream(scratch: &Path) -> Result<Process> {
 
 /// Passes everything on over kept connections.
 pub(crate) fn proxy(upstream: SocketAddr, scratch: &Path) -> Result<Process> {
+    proxy_with("nginx", "", upstream, scratch)
+}
+
+/// The same, but each piece of an answer is passed on as soon as it arrives.
+pub(crate) fn unbuffered_proxy(upstream: SocketAddr, scratch: &Path) -> Result<Process> {
+    proxy_with("nginx-unbuffered", "proxy_buffering off;\n", upstream, scratch)
+}
+
+fn proxy_with(
+    name: &str,
+    directives: &str,
+    upstream: SocketAddr,
+    scratch: &Path,
+) -> Result<Process> {
     let address = free_address()?;
-    let server = format!("listen {address} reuseport backlog=4096;\nlocation / {{\n{PASS_ON}}}\n");
+    let server = format!(
+        "listen {address} reuseport backlog=4096;\nlocation / {{\n{PASS_ON}{directives}}}\n"
+    );
     let http = service(upstream);
     start(
-        "nginx",
+        name,
         address,
         NginxSetup { workers: 2, modules: "", http: &http, server: &server },
         scratch,

@@ -64,13 +64,26 @@ impl Process {
     pub(crate) fn memory_bytes(&self) -> u64 {
         tree(self.pid()).into_iter().map(memory_of).sum()
     }
+
+    /// The sum of a size in `/proc/PID/status`, such as `VmHWM`, over all its processes.
+    pub(crate) fn status_bytes(&self, field: &str) -> Result<u64> {
+        let size = |pid| {
+            size_in(&format!("/proc/{pid}/status"), field)
+                .with_context(|| format!("the kernel does not report {field}"))
+        };
+        tree(self.pid()).into_iter().map(size).sum()
+    }
 }
 
 fn memory_of(pid: u32) -> u64 {
-    let rollup = fs::read_to_string(format!("/proc/{pid}/smaps_rollup")).unwrap_or_default();
-    let line = rollup.lines().find_map(|line| line.strip_prefix("Pss:"));
-    let kib = line.and_then(|line| line.trim().strip_suffix(" kB")?.parse::<u64>().ok());
-    kib.unwrap_or(0) * 1024
+    size_in(&format!("/proc/{pid}/smaps_rollup"), "Pss").unwrap_or(0)
+}
+
+/// The bytes that a line `FIELD: N kB` of this file names.
+fn size_in(file: &str, field: &str) -> Option<u64> {
+    let text = fs::read_to_string(file).ok()?;
+    let value = text.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'))?;
+    Some(value.trim().strip_suffix(" kB")?.parse::<u64>().ok()? * 1024)
 }
 
 fn tree(pid: u32) -> Vec<u32> {

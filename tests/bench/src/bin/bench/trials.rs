@@ -1,11 +1,11 @@
-//! Measurements that are not ratios within a round: commands, memory, slopes and start time.
+//! Measurements that are not ratios within a round: commands, memory, slopes, start time and streams.
 
 use std::path::Path;
 
 use anyhow::Result;
 use oncegate_bench::Finding;
 
-use crate::{capacity, fairness, growth, memory, merging, start, wire};
+use crate::{capacity, fairness, growth, memory, merging, start, streams, wire};
 
 pub(crate) struct Trial<'a> {
     pub(crate) scratch: &'a Path,
@@ -21,6 +21,9 @@ type Run = fn(&Trial<'_>) -> Result<Vec<Finding>>;
 pub(crate) const TRIALS: &[(&str, Run)] = &[
     ("P6", wire::commands),
     ("P10", start::first_answer),
+    ("P13", streams::first_event),
+    ("P14", streams::cpu_for_events),
+    ("P15", streams::many_streams),
     ("P12", fairness::beside_large_json),
     ("F12", fairness::beside_a_proxy),
     ("P9", merging::throughput),
