@@ -1,20 +1,24 @@
 //! `oncegate demo`: runs a gateway with an embedded store in front of a small payments service, and
-//! prints three curl commands to try.
+//! prints curl commands to try.
 
+use std::convert::Infallible;
 use std::fs::{File, TryLockError};
 use std::io::Write;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::Context as _;
+use axum::body::Body;
 use axum::extract::State;
 use axum::response::IntoResponse;
 use axum::routing::post;
 use axum::{Json, Router};
 use clap::Args;
+use futures::{StreamExt, stream};
+use http::header::CONTENT_TYPE;
 use http::{HeaderMap, StatusCode};
 use oncegate_config::terminal::output;
 use oncegate_http::listener::{self, ConnectionMetrics, Limits, Server, sockets};
@@ -30,8 +34,8 @@ use super::load::{Overrides, load_watched};
 pub(super) const EXAMPLES: &str = "\
 Examples:
   oncegate demo
-      Listens on 127.0.0.1:8080 and prints three curl commands: a charge, its replay, and a
-      reused key that is refused. Ctrl-C drains.
+      Listens on 127.0.0.1:8080 and prints four curl commands: a charge, its replay, a reused
+      key that is refused, and a stream that is cut and joined. Ctrl-C drains.
   oncegate demo --listen 127.0.0.1:0 --dir /tmp/demo
       Another address, another directory for its policy file and data.
   oncegate demo --payments-only 0.0.0.0:9001
@@ -41,6 +45,12 @@ Examples:
 const POLICY: &str = include_str!("../../../../policies/demo.toml");
 /// The upstream URL in [`POLICY`]. It is replaced by the real address of the payments service.
 const POLICY_ENDPOINT: &str = "http://127.0.0.1:9001";
+
+/// A report is a stream with one event for each page.
+const REPORT_PAGES: u32 = 10;
+const TIME_PER_PAGE: Duration = Duration::from_millis(400);
+/// When the printed command cuts the stream: about halfway.
+const CUT_AFTER_SECONDS: u32 = 2;
 
 #[derive(Args)]
 pub(super) struct Demo {
@@ -114,16 +124,17 @@ fn print_commands(
     policies: &Path,
 ) -> std::io::Result<()> {
     // Use a new key for each start, because the store still has the keys of earlier starts.
-    let key = format!(
-        "order-{}",
-        SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |t| t.as_secs())
-    );
+    let started = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |t| t.as_secs());
     let charge = |amount: u32| {
         format!(
             "curl -i http://{address}/v1/payments -H 'X-Api-Key: demo' \\\n     \
-             -H 'Idempotency-Key: \"{key}\"' --json '{{\"amount\": {amount}, \"currency\": \"EUR\"}}'"
+             -H 'Idempotency-Key: \"order-{started}\"' --json '{{\"amount\": {amount}, \"currency\": \"EUR\"}}'"
         )
     };
+    let report = format!(
+        "http://{address}/v1/reports -H 'X-Api-Key: demo' \\\n     \
+         -H 'Idempotency-Key: \"report-{started}\"' --json '{{}}'"
+    );
     writeln!(out, "\nA payments service is behind it. Paste these into another terminal:\n")?;
     writeln!(out, "  # 1. a charge\n  {}\n", charge(500))?;
     writeln!(
@@ -132,13 +143,19 @@ fn print_commands(
         charge(500)
     )?;
     writeln!(out, "  # 3. the same key for something else: refused\n  {}\n", charge(900))?;
+    writeln!(
+        out,
+        "  # 4. a stream is cut, and the retry joins it: all events, and only one execution\n  \
+         curl -N --max-time {CUT_AFTER_SECONDS} {report}; \\\n  curl -N -i {report}\n"
+    )?;
     writeln!(out, "Policies: {} (edit and save: they reload).", policies.display())
 }
 
-/// The payments service. It counts charges and does not deduplicate them.
+/// The payments service. It counts charges and reports, and does not deduplicate them.
 #[derive(Default)]
 struct Payments {
     charges: AtomicU64,
+    reports: AtomicU64,
 }
 
 fn start_payments(
@@ -150,6 +167,7 @@ fn start_payments(
     let address = tcp.local_addr()?;
     let router = Router::new()
         .route("/v1/payments", post(charge).get(count))
+        .route("/v1/reports", post(report))
         .with_state(Arc::new(Payments::default()));
     let door = Server {
         runtimes: vec![Handle::current()],
@@ -178,6 +196,26 @@ async fn charge(
         "charges_so_far": number,
     });
     (StatusCode::CREATED, Json(answer))
+}
+
+/// A slow stream of server-sent events. Each event has the current number of executions, so a
+/// second execution would also show in the first stream.
+async fn report(State(payments): State<Arc<Payments>>) -> impl IntoResponse {
+    let number = payments.reports.fetch_add(1, Ordering::Relaxed) + 1;
+    tracing::info!(number, "report started");
+    let events = stream::iter(1..=REPORT_PAGES).then(move |page| {
+        let payments = Arc::clone(&payments);
+        async move {
+            tokio::time::sleep(TIME_PER_PAGE).await;
+            let executions = payments.reports.load(Ordering::Relaxed);
+            let data = json!({
+                "page": format!("{page} of {REPORT_PAGES}"),
+                "reports_so_far": executions,
+            });
+            Ok::<_, Infallible>(format!("id: {page}\ndata: {data}\n\n"))
+        }
+    });
+    ([(CONTENT_TYPE, "text/event-stream")], Body::from_stream(events))
 }
 
 async fn count(State(payments): State<Arc<Payments>>) -> Json<Value> {

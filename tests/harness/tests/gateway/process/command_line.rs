@@ -59,9 +59,9 @@ impl ChildProcess {
     }
 }
 
-/// Runs the three commands that the demo prints.
+/// Runs the four commands that the demo prints.
 #[test]
-fn the_demo_charges_once_replays_and_refuses_a_reused_key() {
+fn the_demo_charges_once_replays_refuses_a_reused_key_and_joins_a_cut_stream() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let dir = directory.path().display().to_string();
     let mut demo = ChildProcess::start(&["demo", "--listen", "127.0.0.1:0", "--dir", &dir]);
@@ -72,7 +72,7 @@ fn the_demo_charges_once_replays_and_refuses_a_reused_key() {
         .filter(|line| line.trim_start().starts_with("curl "))
         .map(str::to_owned)
         .collect();
-    assert_eq!(commands.len(), 3, "{printed}");
+    assert_eq!(commands.len(), 4, "{printed}");
     let answers: Vec<String> = commands
         .iter()
         .map(|command| {
@@ -90,6 +90,13 @@ fn the_demo_charges_once_replays_and_refuses_a_reused_key() {
         assert!(answer.contains(expected), "{answer}");
     }
     assert!(answers[1].contains(r#""charges_so_far":1"#), "{}", answers[1]);
+    let (cut, joined) = answers[3].split_once("HTTP/1.1 200").expect("the retry's answer");
+    let (head, stream) = joined.split_once("\r\n\r\n").expect("a head and a body");
+    assert!(head.contains("idempotency-status: replayed"), "{head}");
+    let event =
+        |page| format!("id: {page}\ndata: {{\"page\":\"{page} of 10\",\"reports_so_far\":1}}\n\n");
+    assert_eq!(stream, (1..=10).map(event).collect::<String>());
+    assert!(stream.starts_with(cut) && cut.len() < stream.len(), "{cut}");
     let policy = Path::new(&dir).join("policies/payments.toml");
     let before = std::fs::read(&policy).expect("the demo's policy");
     let second = oncegate(&["demo", "--listen", "127.0.0.1:0", "--dir", &dir]);
