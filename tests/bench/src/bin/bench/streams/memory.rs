@@ -1,6 +1,8 @@
 //! The gateway's memory with many streams that are open at the same time.
 
-use anyhow::{Result, ensure};
+use std::fs;
+
+use anyhow::{Context, Result, ensure};
 use oncegate_bench::{Finding, Limit, Spread};
 
 use super::client::Client;
@@ -56,9 +58,10 @@ fn measure(case: &Case, trial: &Trial<'_>) -> Result<Finding> {
     let mut gateway = Proxy::gateway(case.name, &redis.url(), &environment, trial.scratch)?;
     let mut replayed = 0;
     let gateway_mib = growth_mib(&mut gateway, case, streams, |clients| {
-        replayed = retry_all(clients, case)?;
+        replayed = retry_all(clients, case).context("during the retries")?;
         Ok(())
-    })?;
+    })
+    .with_context(|| format!("the gateway's log ends with {:?}", last_logged(case, trial)))?;
     drop(gateway);
     let nginx_mib = growth_mib(&mut Proxy::nginx(trial.scratch)?, case, streams, |_| Ok(()))?;
     let budget_mib = answer_memory_mib + (streams * BYTES_PER_STREAM) as f64 / MIB;
@@ -69,6 +72,11 @@ fn measure(case: &Case, trial: &Trial<'_>) -> Result<Finding> {
         case.events * EVENT_BYTES / 1000
     );
     Ok(Finding::new("P15", says, Limit::AtMost(1.0), Spread::of(vec![gateway_mib / budget_mib])))
+}
+
+fn last_logged(case: &Case, trial: &Trial<'_>) -> String {
+    let log = fs::read_to_string(trial.scratch.join(format!("{}.log", case.name)));
+    log.unwrap_or_default().lines().next_back().unwrap_or_default().to_owned()
 }
 
 /// How far the proxy's resident memory rises, at its peak, during the streams and `afterwards`.

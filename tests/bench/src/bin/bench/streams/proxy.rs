@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 
 use super::client::{Client, PATH};
 use super::service::{Service, Stream};
@@ -90,6 +90,6 @@ impl Proxy {
             }
         }
         streams.into_iter().try_for_each(|stream| self.service.end(stream))?;
-        clients.iter_mut().try_for_each(Client::expect_end)
+        clients.iter_mut().try_for_each(Client::expect_end).context("at the end of the streams")
     }
 }
