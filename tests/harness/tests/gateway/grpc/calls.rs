@@ -137,7 +137,8 @@ async fn a_call_in_shadow_mode_gets_its_answer_and_its_trailers_unchanged() {
     let world = LiveWorld::start(StoreKind::Embedded, &[route]).await;
     for protocol in PROTOCOLS {
         let request = protocol.request(&world, "pay");
-        for request in [request.clone(), request, protocol.keyless("pay")] {
+        let malformed = protocol.request(&world, "pay").body("no frames");
+        for request in [request.clone(), request, protocol.keyless("pay"), malformed] {
             let (reader, call) = protocol.begin(&world, &request).await;
             protocol.end(call, OK).await;
             let answer = reader.finish().await;

@@ -22,6 +22,7 @@ async fn an_answer_without_a_readable_status_is_unknown() {
         (Grpc, Vec::new(), &[("grpc-status", "264")]),
         (Grpc, Vec::new(), &[("grpc-status", "")]),
         (Grpc, Vec::new(), &[("grpc-status", "8"), ("grpc-status", "0")]),
+        (Web, Web.frame(0x80, b"grpc-status: 8\r\ngrpc-status: 0\r\n"), &[]),
         (Web, Web.end_frame(OK)[..12].to_vec(), &[]),
         (Web, Web.frame(0x80, b"grpc-message: no status\r\n"), &[]),
         (Web, Web.frame(0x80, b"\xff\0:\r\n"), &[]),
@@ -37,6 +38,7 @@ async fn an_answer_without_a_readable_status_is_unknown() {
         (Connect, Connect.frame(2, &[b'['; 20_000]), &[]),
         (Connect, [Connect.end_frame(8), Connect.end_frame(OK)].concat(), &[]),
     ];
+    let mut wrong = Vec::new();
     for (number, (protocol, body, trailers)) in cases.into_iter().enumerate() {
         let request = protocol.request(&world, "pay");
         let (reader, mut call) = world.execute(Http2, &request).await;
@@ -48,8 +50,12 @@ async fn an_answer_without_a_readable_status_is_unknown() {
         };
         // The client may get the upstream's own malformed end, or an error.
         let _ = tokio::join!(reader.try_finish(), upstream);
-        assert_eq!(retry_outcome(&world, &request).await, "unknown", "{number}: {protocol:?}");
+        let outcome = retry_outcome(&world, &request).await;
+        if outcome != "unknown" {
+            wrong.push((number, protocol, outcome));
+        }
     }
+    assert!(wrong.is_empty(), "{wrong:?}");
 
     for protocol in PROTOCOLS {
         let request = protocol.request(&world, "pay");

@@ -188,3 +188,20 @@ async fn a_waiting_twin_runs_when_the_first_call_was_not_executed() {
     grpc.end(call, OK).await;
     assert_eq!(grpc.status(twin.finish().await.is_fresh(200)).0, OK);
 }
+
+/// The answer is not kept, but its status still says what became of the operation.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_status_of_an_answer_beyond_max_answer_is_read() {
+    let route = LiveWorld::http2_route("pay").set("max_answer", "\"1KiB\"");
+    let world = LiveWorld::start(StoreKind::Embedded, &[route]).await;
+    for protocol in PROTOCOLS {
+        for (code, expected) in [(OK, "tombstone"), (13, "unknown")] {
+            let request = protocol.request(&world, "pay");
+            let (reader, mut call) = protocol.begin(&world, &request).await;
+            call.send(protocol.message(&[7; 5000])).await;
+            protocol.end(call, code).await;
+            assert_eq!(protocol.status(&reader.finish().await).0, code);
+            assert_eq!(retry_outcome(&world, &request).await, expected, "{protocol:?} {code}");
+        }
+    }
+}

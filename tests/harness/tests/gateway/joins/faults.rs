@@ -106,3 +106,27 @@ async fn a_joined_stream_ends_well_while_both_gateways_drain() {
         assert!(gateway.exited().await.success(), "{}", gateway.log());
     }
 }
+
+/// The executing gateway has no subscription when the retry asks, so that question is lost.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_retry_whose_request_to_join_is_lost_asks_again() {
+    let route = waiting("chat").set("lease", "\"1h\"");
+    let world = LiveWorld::with_peer(StoreKind::Redis, &[route]).await;
+    let request = world.request("chat");
+    let (_first, _call) = begin(&world, Http1, &request).await;
+    until("the gateway to subscribe", async || {
+        world.store.cli(&["PUBSUB", "CHANNELS"]).contains("gateway-").then_some(())
+    })
+    .await;
+    world.gateways[0].pause();
+    world.store.cli(&["CLIENT", "KILL", "TYPE", "pubsub"]);
+    let mut retry = Reader::open(Http1, world.gateways[1].address(), &request).await;
+    until("the retry to ask", async || {
+        let metrics = world.gateways[1].metrics().await;
+        let calls = "oncegate_store_command_duration_seconds_count";
+        (metrics.sum(calls, &[("command", "publish")]) > 0).then_some(())
+    })
+    .await;
+    world.gateways[0].resume();
+    retry.reads(ONE).await;
+}

@@ -95,3 +95,25 @@ async fn beyond_max_answer_the_only_reader_sets_the_pace_from_another_gateway() 
     let (joined, ()) = tokio::join!(joined.finish(), upstream);
     assert!(joined.text() == [ONE, &rest].concat(), "pieces were lost");
 }
+
+/// The stalled reader has lost its place already, so waiting for it cannot help it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reader_that_is_cut_does_not_hold_up_the_upstream_when_the_others_leave() {
+    let mut world = LiveWorld::empty(StoreKind::Embedded).await;
+    let listener = "[listener]\naddress = \"127.0.0.1:0\"\nh2c = true\nwrite_timeout = \"1h\"\n";
+    let policy = world.policy(&[waiting("chat").set("max_answer", "\"128KiB\"")]);
+    world.add_gateway(&policy.section(listener)).await;
+    let request = world.request("chat");
+    let (stalled, mut call) = begin(&world, Http2, &request).await;
+    let mut quick = world.join(Http1, &world.gateways[0], &request).await;
+    quick.reads(ONE).await;
+    for number in 0..PIECES {
+        call.send(event_of(number, PIECE)).await;
+        quick.reads(event_of(number, PIECE)).await;
+    }
+    drop(quick);
+    call.send(TWO).await;
+    call.end().await;
+    world.retry(&request).await.is_problem(409, "answer-not-kept", "never");
+    stalled.broken().await;
+}

@@ -204,3 +204,43 @@ async fn a_broken_tool_call_is_unknown_and_its_retry_gets_a_json_rpc_error() {
     }
     assert_refusal(&world.retry(&tool(3, params)).await, 3, &["unknown"]);
 }
+
+/// A tool that has begun can pass on the error of a call that it has made itself.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_error_frees_the_key_after_the_tool_has_reported_progress() {
+    let world = start(StoreKind::Embedded).await;
+    for code in [-32601, -32602] {
+        let params = email(&world.new_key());
+        let (reader, mut call) = world.execute(Http1, &tool(1, params.clone())).await;
+        call.head(200, &[EVENTS]).await;
+        call.send(log_event() + &event(&error(1, code))).await;
+        call.end().await;
+        reader.finish().await;
+        assert_ne!(retry_outcome(&world, &tool(2, params)).await, RUNS, "{code}");
+    }
+}
+
+/// The plugin cannot read such a message. It may be the result, or the result may follow it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_message_beyond_max_answer_is_delivered_and_does_not_end_the_call() {
+    let world = start(StoreKind::Embedded).await;
+    let text = "x".repeat(1200 << 10);
+    let large_log = log_event().replace("working", &text);
+    let large_result = event(&result(1, json!({ "content": [{ "type": "text", "text": text }] })));
+    for events in [vec![large_result], vec![large_log, event(&result(1, sent()))]] {
+        let params = email(&world.new_key());
+        let (mut reader, mut call) = world.execute(Http1, &tool(1, params.clone())).await;
+        call.head(200, &[EVENTS]).await;
+        tokio::join!(call.send(&events[0]), reader.reads(&events[0]));
+        if let Some(result) = events.get(1) {
+            // Longer than the gateway waits for the end of a complete stream.
+            for _ in 0..3 {
+                reader.stays_silent().await;
+            }
+            call.send(result).await;
+        }
+        call.end().await;
+        assert!(reader.finish().await.text() == events.concat(), "another stream");
+        assert_refusal(&world.retry(&tool(2, params)).await, 2, &["tombstone", "unknown"]);
+    }
+}

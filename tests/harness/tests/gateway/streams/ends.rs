@@ -1,9 +1,10 @@
 //! Streams that break, whose clients leave, or that outlast a timeout.
 
 use oncegate_tests::live::Version::{Http1, Http2};
-use oncegate_tests::live::{LiveWorld, VERSIONS};
+use oncegate_tests::live::{LiveWorld, Reader, VERSIONS};
 use oncegate_tests::wait::until;
-use oncegate_tests::{StoreKind, case};
+use oncegate_tests::world::payment;
+use oncegate_tests::{Reply, StoreKind, World, case};
 
 use super::{EVENTS, ONE, THREE, TWO, begin, event_of, until_ended};
 
@@ -178,4 +179,43 @@ async fn a_stream_that_begins_after_answer_within_is_joined_and_stored() {
     let joined = joined.finish().await;
     assert_eq!(joined.text(), [ONE, TWO, THREE].concat());
     world.retry(&request).await.is_replay_of(&joined);
+}
+
+/// A client that waits is no limit: an upstream whose machine has died would hold the key for ever.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stream_that_is_silent_for_the_idle_timeout_of_its_upstream_is_unknown() {
+    let mut world = LiveWorld::empty(StoreKind::Embedded).await;
+    let url = world.upstream.url();
+    let upstream = format!("[upstream.idle]\nendpoints = [{url:?}]\nidle_timeout = \"1s\"\n");
+    let policy = world.policy(&[LiveWorld::route("chat").set("upstream", "\"idle\"")]);
+    world.add_gateway(&policy.section(&upstream)).await;
+    let request = world.request("chat");
+    let (reader, call) = begin(&world, Http1, &request).await;
+    call.until_cancelled().await;
+    reader.broken().await;
+    world.retry(&request).await.is_unknown();
+}
+
+/// Such a body has no end marker, so only its content can show that the upstream has died.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stream_that_ends_with_its_connection_is_complete_only_after_a_whole_line() {
+    let world = World::payments(StoreKind::Embedded).await;
+    for (number, (media_type, body, outcome)) in [
+        (EVENTS.1, ONE, "replayed"),
+        (EVENTS.1, "data: on", "unknown"),
+        ("application/x-ndjson", "{}\n", "replayed"),
+        ("application/x-ndjson", "{}\n{\"n\":", "unknown"),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let request = payment(format!("key-{number}"));
+        world.upstream.next(Reply::raw(format!(
+            "HTTP/1.1 200 OK\r\nContent-Type: {media_type}\r\n\r\n{body}"
+        )));
+        let first = Reader::open(Http1, world.gateway.address(), &request).await.try_finish().await;
+        assert_eq!(first.is_ok(), outcome == "replayed", "{body:?}");
+        assert_eq!(world.send(request).await.outcome(), Some(outcome), "{body:?}");
+    }
+    assert_eq!(world.upstream.runs(), 4);
 }

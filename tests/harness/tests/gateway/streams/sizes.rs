@@ -75,7 +75,10 @@ async fn a_slow_client_of_a_large_stream_holds_back_the_upstream_and_loses_nothi
 async fn a_stream_without_room_in_answer_memory_is_delivered_whole_and_frees_its_memory() {
     let mut world = LiveWorld::empty(StoreKind::Embedded).await;
     let policy = world.policy(&[LiveWorld::route("chat").set("max_answer", "\"8MiB\"")]);
-    world.add_gateway(&policy.section("[overload]\nanswer_memory = \"1MiB\"\n")).await;
+    let overload = "[overload]\nanswer_memory = \"1MiB\"\nmax_running = 1\n";
+    world.add_gateway(&policy.section(overload)).await;
+    // A stream may last for hours, so it does not count towards `max_running`.
+    let _long = begin(&world, Http1, &world.request("chat")).await;
     // The later streams fit only if the earlier ones have given their memory back.
     for (pieces, is_kept) in [(40, false), (6, true), (6, true), (6, true), (6, true)] {
         let request = world.request("chat");

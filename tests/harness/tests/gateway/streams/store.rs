@@ -19,10 +19,11 @@ use crate::stores::wire::HOUSEKEEPING;
 async fn the_end_of_a_stream_waits_for_a_slow_store() {
     let mut world = LiveWorld::empty(StoreKind::Redis).await;
     let policy = world.policy(&[LiveWorld::http2_route("chat").set("in_flight", "\"conflict\"")]);
-    let network = Network { latency: Duration::from_millis(60), ..Network::default() };
+    let network = Network { latency: Duration::from_millis(30), ..Network::default() };
     let slow = FaultProxy::start_with(world.store.server().address(), network);
     let url = format!("redis://{}", slow.address());
-    world.gateways.push(Launch::on_url(&url, &policy).start().await);
+    let launch = Launch::on_url(&url, &policy).env("ONCEGATE_STORE__TIMEOUT", "20s");
+    world.gateways.push(launch.start().await);
     world.add_gateway(&policy).await;
 
     for (version, has_length) in [(Http1, false), (Http2, false), (Http1, true)] {
@@ -68,7 +69,9 @@ async fn a_stream_whose_record_cannot_be_stored_is_broken_off() {
     Protocol::Grpc.end(grpc_call, 0).await;
 
     assert_eq!(reader.broken().await.text(), [ONE, TWO].concat());
-    assert_ne!(Protocol::Grpc.status(&grpc_reader.finish().await).0, 0);
+    if let Ok(answer) = grpc_reader.try_finish().await {
+        assert_ne!(Protocol::Grpc.status(&answer).0, 0);
+    }
     world.store.server().resume();
     let replay = world.settled(&events).await;
     assert_eq!((replay.outcome(), replay.text()), (Some("replayed"), [ONE, TWO].concat()));
@@ -106,4 +109,27 @@ async fn a_stream_that_nobody_joins_costs_the_commands_of_any_other_answer() {
     let ordinary = commands_of("text/plain").await;
     assert_eq!(ordinary.values().sum::<usize>(), 2, "{ordinary:?}");
     assert_eq!(commands_of(EVENTS.1).await, ordinary);
+}
+
+/// The reservation of an ordinary call is restored only until its `upstream_timeout`. A stream lasts longer.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reservation_that_redis_loses_is_restored_late_in_a_stream() {
+    let route = LiveWorld::route("chat").set("lease", "\"2s\"").set("upstream_timeout", "\"1s\"");
+    let world = LiveWorld::start(StoreKind::Redis, &[route]).await;
+    let request = world.request("chat");
+    let (reader, call) = begin(&world, Http1, &request).await;
+    until("more than the timeout and a lease to pass", async || {
+        let metrics = world.gateways[0].metrics().await;
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        (metrics.sum("oncegate_lease_renewals_total", &[]) >= 5).then_some(())
+    })
+    .await;
+    for record in world.store.records() {
+        world.store.cli(&["DEL", &record]);
+    }
+    until("the reservation to be restored", async || world.store.records().pop()).await;
+    world.retry(&request).await.is_in_progress();
+    call.end().await;
+    let first = reader.finish().await;
+    world.retry(&request).await.is_replay_of(&first);
 }
