@@ -198,6 +198,11 @@ async fn would_serve(generation: &Generation, failed: &FailedCall) -> Option<u32
     let Some(guard) = route.guard_for(&request.method) else { return Some(u32::MAX) };
     let plugins = || guard.plugins.iter().filter_map(|name| generation.plugin(name));
     let clients = plugins().map(|plugin| plugin.health().clients).max().unwrap_or_default();
+    if let Some(plugin) = plugins().find(|plugin| plugin.protocol_exports().any())
+        && !plugin.handles(failed).await
+    {
+        return None;
+    }
     if let Some(answer) = answer {
         let plugin = guard.settle.plugin.as_ref().and_then(|name| generation.plugin(name));
         // Without a plugin the status decides.

@@ -8,9 +8,11 @@
 //!   jumps.
 //! - The upstream refuses, stalls, fails, or disconnects before or after it executes.
 //! - Gateways crash, or reach their drain deadline. Clients disconnect.
+//! - Streams pause or break off. Messages between gateways are lost, or come twice or late.
 //!
 //! The upstream's ledger is then checked: a key of a `hold` route is executed at most once, every
-//! answer that a client got belongs to an execution, and no key stays in progress.
+//! answer that a client got belongs to an execution, and no key stays in progress. A stream that a
+//! client got to its end is stored, and any other is the beginning of one execution's stream.
 //!
 //! `make simulation SEED=7` runs one seed and prints its events. `make soak SECONDS=60` runs new
 //! seeds for that time.
@@ -19,14 +21,13 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use axum::body::to_bytes;
-use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::Request;
+use http_body_util::BodyExt;
 use oncegate_core::{
     Dispatch, DispatchVerdict, Event, Fingerprint, Finish, FinishVerdict, Identity, Key, Reassert,
     ReassertVerdict, Record, Release, ReleaseVerdict, Renew, RenewVerdict, Reserve, ReserveVerdict,
@@ -37,7 +38,7 @@ use oncegate_plugin_host::{self as plugin_host, Host, Limits};
 use oncegate_policy::{Environment, Source};
 use oncegate_store::{
     Ask, Certainty, Clock, Error, ErrorKind, Health, Heartbeat, LedgerPage, Listing, MemoryStore,
-    ScanFilter, Store, StoreFuture, Watch, apply,
+    ScanFilter, Store, StoreFuture, Subscription, Watch, apply,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::time::{Instant, sleep};
@@ -95,7 +96,33 @@ scope = "shared"
 lease = "2s"
 on_unknown = "retry"
 forward_fence = true
+
+[[route]]
+operation = "stream"
+match = { methods = ["POST"], path = "/stream" }
+upstream = "payments"
+key = ["key"]
+scope = "shared"
+lease = "2s"
+in_flight = { wait = "8s" }
+stream = { continue_for = "6s" }
+
+[[route]]
+operation = "stream-cancel"
+match = { methods = ["POST"], path = "/stream-cancel" }
+upstream = "payments"
+key = ["key"]
+scope = "shared"
+lease = "2s"
+two_phase = true
+in_flight = { wait = "8s" }
+stream = { on_disconnect = "cancel" }
 "#;
+const ROUTE_COUNT: usize = 6;
+/// The index of the first route whose upstream answers with a stream.
+const STREAMS: usize = 4;
+/// The number of events in a stream.
+const EVENTS: usize = 5;
 /// The index of the route that executes again after an unknown outcome.
 const RETRY: usize = 3;
 const LEASE: Duration = Duration::from_secs(2);
@@ -355,13 +382,34 @@ impl Store for FlakyStore {
         scan(limit: usize, filter: ScanFilter) -> Vec<(Identity, Record)>;
         list(from: Option<&'a str>, limit: usize, filter: ScanFilter) -> Listing;
         watch(id: &'a Identity) -> Watch;
-        publish(channel: &'a str, message: Vec<u8>) -> ();
-        subscribe(channel: &'a str) -> Option<oncegate_store::Subscription>;
+        subscribe(channel: &'a str) -> Option<Subscription>;
         note(hour: u64, added: LedgerPage) -> ();
         noted(hour: u64) -> LedgerPage;
         memo(name: &'a str) -> Option<Vec<u8>>;
         put_memo(name: &'a str, text: Vec<u8>, kept: Duration) -> Option<Vec<u8>>;
         sign(gateway: &'a str, number: u64) -> Vec<Heartbeat>;
+    }
+
+    fn publish<'a>(&'a self, channel: &'a str, message: Vec<u8>) -> StoreFuture<'a, ()> {
+        Box::pin(async move {
+            self.or_never(()).await;
+            let fault = self.draw_fault();
+            if matches!(fault, CallFault::Late | CallFault::Doubled) {
+                let (world, delay) = (Arc::clone(&self.world), up_to(LEASE));
+                let (channel, message) = (channel.to_owned(), message.clone());
+                tokio::spawn(async move {
+                    sleep(delay).await;
+                    world.store.publish(&channel, message).await
+                });
+            }
+            sleep(up_to(Duration::from_millis(20))).await;
+            match fault {
+                CallFault::Refused | CallFault::Lost | CallFault::Late => Ok(()),
+                CallFault::Arrives | CallFault::Unanswered | CallFault::Doubled => {
+                    self.world.store.publish(channel, message).await
+                }
+            }
+        })
     }
 
     fn reconnects(&self) -> u64 {
@@ -413,6 +461,10 @@ async fn upstream(world: Arc<World>, mut pipe: DuplexStream) {
     match fault {
         14..20 => world.log(format_args!("upstream: key {key}: hangs up after it executed")),
         20..26 => respond(&mut pipe, 500, &format!("run {number}")).await,
+        26.. if route_of(key) >= STREAMS => {
+            let count = if fault < 45 { below(EVENTS as u64 + 1) as usize } else { EVENTS };
+            drop(stream(&mut pipe, number, count, fault >= 45).await);
+        }
         26..32 => {
             // Half an answer.
             drop(pipe.write_all(b"HTTP/1.1 201 Created\r\ncontent-length: 99\r\n\r\nrun").await);
@@ -447,6 +499,27 @@ async fn respond(pipe: &mut DuplexStream, status: u16, body: &str) {
     drop(pipe.write_all(answer.as_bytes()).await);
 }
 
+/// The first `count` events of an execution's stream.
+fn events(number: usize, count: usize) -> impl Iterator<Item = String> {
+    (0..count).map(move |event| format!("data: run {number}, event {event}\n\n"))
+}
+
+async fn stream(
+    pipe: &mut DuplexStream,
+    number: usize,
+    count: usize,
+    ends: bool,
+) -> io::Result<()> {
+    let head = "HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\ntransfer-encoding: chunked\r\n\
+                connection: close\r\n\r\n";
+    pipe.write_all(head.as_bytes()).await?;
+    for event in events(number, count) {
+        pipe.write_all(format!("{:x}\r\n{event}\r\n", event.len()).as_bytes()).await?;
+        sleep(up_to(LEASE * 2)).await;
+    }
+    pipe.write_all(if ends { b"0\r\n\r\n" } else { b"" }).await
+}
+
 /// A gateway of the simulation.
 struct Node {
     gateway: Arc<Gateway>,
@@ -457,6 +530,8 @@ struct Node {
 struct Fixture {
     generation: Arc<Generation>,
     settings: oncegate_policy::Settings,
+    /// How many retries have joined a stream, and read it to its end.
+    joined: AtomicUsize,
 }
 
 impl Fixture {
@@ -470,7 +545,11 @@ impl Fixture {
         let settings = loaded.settings.clone();
         let host = Host::new(Limits::default()).expect("an engine");
         let generation = runtime.block_on(Generation::build(1, &host, loaded));
-        Self { generation: Arc::new(generation.expect("a generation")), settings }
+        Self {
+            generation: Arc::new(generation.expect("a generation")),
+            settings,
+            joined: AtomicUsize::new(0),
+        }
     }
 
     fn node(&self, world: &Arc<World>, name: usize) -> Node {
@@ -492,7 +571,7 @@ impl Fixture {
         Node { gateway: Arc::new(gateway), alive }
     }
 
-    /// Sends one request, and returns its outcome and body.
+    /// Sends one request, and returns its outcome and body. A stream without an end is `broken`.
     async fn attempt(&self, gateway: &Arc<Gateway>, key: usize) -> (String, String) {
         let route = Arc::clone(&self.generation.policy.routes[route_of(key)]);
         let generation = Arc::clone(&self.generation);
@@ -523,20 +602,29 @@ impl Fixture {
             plan: Plan::single(Key::parse(&key.to_string()).expect("a key"), false, planned),
         });
         let reply = execute_in_task(keyed).await;
-        let outcome = reply.outcome.as_str().to_owned();
-        let body: Bytes = to_bytes(reply.response.into_body(), 1 << 16).await.unwrap_or_default();
-        (outcome, String::from_utf8_lossy(&body).into_owned())
+        let (mut outcome, mut frames, mut body) =
+            (reply.outcome.as_str(), reply.response.into_body(), Vec::new());
+        while let Some(frame) = frames.frame().await {
+            match frame {
+                Ok(frame) => body.extend(frame.into_data().unwrap_or_default()),
+                Err(_) => outcome = "broken",
+            }
+        }
+        if reply.reason == Some("joined") && outcome != "broken" {
+            self.joined.fetch_add(1, Ordering::Relaxed);
+        }
+        (outcome.to_owned(), String::from_utf8_lossy(&body).into_owned())
     }
 }
 
 fn route_of(key: usize) -> usize {
-    key % 4
+    key % ROUTE_COUNT
 }
 
 /// Runs one seed. `Err` names the invariant that was broken.
 async fn simulate(fixture: &Arc<Fixture>, world: &Arc<World>) -> Result<(), String> {
     let nodes: Vec<Node> = (0..3).map(|name| fixture.node(world, name)).collect();
-    let keys = [1 + below(4) as usize, 5 + below(4) as usize];
+    let keys = [0, ROUTE_COUNT].map(|first| first + below(ROUTE_COUNT as u64) as usize);
     let mut clients = Vec::new();
     for key in keys {
         for _ in 0..2 + below(3) {
@@ -641,11 +729,16 @@ fn check_key(
             return Err(format!("key {key}: executions share a fence, or have none: {after:?}"));
         }
     }
-    let ran = |body: &str| {
-        let number = body.strip_prefix("run ").and_then(|number| number.parse().ok());
-        after.iter().any(|run| Some(run.number) == number)
+    let whole = |run: &Execution| match route_of(key) >= STREAMS {
+        true => events(run.number, EVENTS).collect(),
+        false => format!("run {}", run.number),
     };
+    let ran = |body: &str| after.iter().any(|run| whole(run) == body);
     for (outcome, body) in received {
+        let begins_with = |run: &Execution| whole(run).starts_with(body.as_str());
+        if outcome == "broken" && !after.iter().any(begins_with) {
+            return Err(format!("key {key}: {body:?} is not the beginning of a stream"));
+        }
         let has_answer = matches!(outcome.as_str(), "fresh" | "replayed" | "not-stored");
         if has_answer && !ran(body) {
             return Err(format!("key {key}: {outcome} {body:?} is no execution's answer"));
@@ -704,7 +797,9 @@ fn a_thousand_seeds_keep_the_promises() {
         return;
     }
     (0..SEEDS).for_each(|seed| check(&fixture, seed));
-    println!("seeds: 0 to {}", SEEDS - 1);
+    let joined = fixture.joined.load(Ordering::Relaxed);
+    println!("seeds: 0 to {}, streams joined: {joined}", SEEDS - 1);
+    assert!(joined > 50, "the seeds must cover joins");
 }
 
 /// Runs random seeds for `ONCEGATE_SOAK_SECONDS`, and at least ten.

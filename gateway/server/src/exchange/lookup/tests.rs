@@ -376,7 +376,7 @@ async fn outcome(buffered: Buffered) -> &'static str {
         }
         Ok(ReserveOutcome::Refused { verdict: ReserveVerdict::Replay { .. }, .. }) => "replayed",
         Err(ReserveError::Withheld) => "withheld",
-        Ok(ReserveOutcome::Refused { .. }) | Err(_) => "refused",
+        Ok(ReserveOutcome::Refused { .. } | ReserveOutcome::Joined(_)) | Err(_) => "refused",
     }
 }
 

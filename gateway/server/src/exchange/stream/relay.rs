@@ -24,7 +24,9 @@ use crate::live::{Break, Joinable, Piece, Progress};
 const REMOTE_READERS_MAX: usize = 10_000;
 /// A reader that sends nothing for this long has left. Its client may just be slow, so this is as long as
 /// the default `listener.write_timeout`.
-const READER_TIMEOUT: Duration = Duration::from_secs(30);
+const READER_TIMEOUT: Duration = Duration::from_secs(60);
+/// A retry that got no head, or has stopped waiting, never sends a report.
+const FIRST_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A retry can see a reservation before the gateway that holds it has begun its call.
 const START_DELAY: Duration = Duration::from_millis(250);
 
@@ -139,8 +141,7 @@ async fn serve(
     };
     let head = Content::Head { status: stream.head.status, headers: stream.head.headers.clone() };
     send(reader.offset(), head, &[]).await;
-    // A retry that got no head, or has stopped waiting, never sends anything.
-    let mut deadline = Instant::now() + READER_TIMEOUT / 6;
+    let mut deadline = Instant::now() + FIRST_REPORT_TIMEOUT;
     let (mut received, mut has_ended) = (reader.offset(), false);
     loop {
         let offset = reader.offset();

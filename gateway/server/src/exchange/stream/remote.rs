@@ -1,6 +1,6 @@
 //! Reads a stream that runs at another gateway.
 //!
-//! The reader tells that gateway how far it has come, once a second and after each half window. It asks
+//! The reader tells that gateway how far it has come, at once, each second, and after each half window. It asks
 //! again for what is lost. If that gateway is silent, the rest comes from the record, provided that this
 //! same execution has completed it.
 
@@ -94,7 +94,6 @@ impl RemoteReader {
             {
                 (self.fence, self.start, self.offset) = (Some(fence), offset, offset);
                 self.reported = (offset, false);
-                self.next_report = Instant::now() + REPORT_INTERVAL;
                 return Answer { status, headers, body: Vec::new() };
             }
         }
