@@ -50,6 +50,14 @@ const DEFAULTS: &[Row] = &[
         applies: is_guarded,
         effect: "a gRPC call with a key in which the client streams is refused at once, and not buffered",
     },
+    Row {
+        since: Edition::Second,
+        table: "route",
+        field: "stream.idle_timeout",
+        value: r#""15m""#,
+        applies: is_guarded,
+        effect: "a stream whose upstream is silent for 15 minutes is cancelled, and does not hold its key for a day",
+    },
 ];
 
 /// One default of an edition.

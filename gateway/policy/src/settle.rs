@@ -213,7 +213,7 @@ impl Read for StatusEntry {
     fn form() -> Form {
         let names: Vec<&str> = RpcStatus::all().map(RpcStatus::name).collect();
         let form = StatusPattern::form().or(Form::choice(&names));
-        form.called("status or class").plural("statuses and classes")
+        form.called("status, class or gRPC status").plural("statuses, classes and gRPC statuses")
     }
 }
 

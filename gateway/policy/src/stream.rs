@@ -18,6 +18,8 @@ pub struct StreamSettings {
     pub continue_for: Duration,
     /// How many bytes a stream may have while it has no reader.
     pub continue_size: usize,
+    /// How long the upstream may send nothing.
+    pub idle_timeout: Duration,
     /// What happens to a call with a key in which the client streams.
     pub client_streams: ClientStreams,
 }
@@ -76,6 +78,12 @@ table! {
             default "64MiB";
             from "1B" to "1GiB";
         },
+        /// How long the upstream may send nothing. Then the stream is cancelled. Edition 2 has 15 minutes by
+        /// default.
+        "idle_timeout" => idle_timeout: Duration {
+            default "24h";
+            from "100ms" to "7d";
+        },
         /// A gRPC or Connect call with a key in which the client streams: one request if it ends within
         /// the limits of a body, or always refused. Edition 2 refuses by default.
         "client_streams" => client_streams: ClientStreams {
@@ -92,6 +100,7 @@ impl From<StreamDocument> for StreamSettings {
             on_disconnect: document.on_disconnect.value,
             continue_for: document.continue_for.value,
             continue_size: document.continue_size.value.0,
+            idle_timeout: document.idle_timeout.value,
             client_streams: document.client_streams.value,
         }
     }

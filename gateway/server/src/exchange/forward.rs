@@ -20,6 +20,7 @@ use tokio::time::Instant;
 
 use super::body::prepend;
 use super::context::Context;
+use super::lookup::PlannedRecord;
 use super::permit::Dispatched;
 use super::stage::{Buffered, CallOutcome, Called, Exit, Granted, Keyed};
 use crate::failpoint::{Step, reached};
@@ -86,8 +87,11 @@ pub(crate) async fn forward(granted: Granted) -> Result<Forwarded, Exit> {
     let permit = permit.dispatch(guard.lease, lease_ends);
     reached(Step::Sending);
     let lease = permit.reservation().lease_ends.clone();
-    let planned = &keyed.plan.primary;
-    let _calling = context.gateway.in_flight.begin(planned.identity, planned.fingerprint);
+    let begin = |planned: &PlannedRecord| {
+        context.gateway.in_flight.begin(planned.identity, planned.fingerprint)
+    };
+    let _calling = begin(&keyed.plan.primary);
+    let _others: Vec<_> = keyed.plan.before.iter().chain(&keyed.plan.after).map(begin).collect();
     let Buffered { parts, view, .. } = &mut keyed.buffered;
     let outcome = {
         let timeout = pin!(permit.renewing_timeout(context.route.upstream_timeout));

@@ -42,6 +42,18 @@ pub(super) fn to_stored(
     Answer { status: head.status.as_u16(), headers, body: body.to_vec() }
 }
 
+/// The trailers that a replay would have.
+pub(super) fn replayed_trailers(context: &Context, trailers: &HeaderMap) -> HeaderMap {
+    header_map(stored_lines(trailers, "", &context.guard().replay_drop))
+}
+
+/// The valid ones of these lines.
+pub(super) fn header_map(lines: impl IntoIterator<Item = (String, Vec<u8>)>) -> HeaderMap {
+    let mut headers = HeaderMap::new();
+    lines.into_iter().for_each(|(name, value)| append(&mut headers, &name, value));
+    headers
+}
+
 fn stored_lines(
     headers: &HeaderMap,
     prefix: &str,
@@ -87,7 +99,7 @@ impl From<Answer> for StoredHead {
     }
 }
 
-pub(super) fn append(headers: &mut HeaderMap, name: &str, value: Vec<u8>) {
+fn append(headers: &mut HeaderMap, name: &str, value: Vec<u8>) {
     if let (Ok(name), Ok(value)) =
         (name.parse::<HeaderName>(), HeaderValue::from_maybe_shared(Bytes::from(value)))
     {

@@ -17,7 +17,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use http::response::Parts;
-use http::{HeaderMap, HeaderValue, Response, header};
+use http::{HeaderValue, Response, header};
 use oncegate_core::{Identity, UnknownReason};
 use oncegate_http::upstream::ResponseBody;
 use oncegate_policy::InFlight;
@@ -30,10 +30,10 @@ use super::context::Context;
 use super::permit::Dispatched;
 use super::reply::{LateOutcome, Reply};
 use super::stage::{CallOutcome, Called, Keyed, Recorded, ReplyContent};
-use super::stored_answer::to_stored;
+use super::stored_answer::{replayed_trailers, to_stored};
 use super::{record, respond, settle};
 use crate::headers;
-use crate::live::{Break, Buffer, Joinable, Piece, Writer};
+use crate::live::{Break, Buffer, Joinable, Writer};
 use crate::outcome::Outcome;
 
 /// Starts the task of a stream, and returns the reply for the client that began it.
@@ -72,7 +72,8 @@ pub(super) fn begin(
 /// unknown.
 struct Running {
     context: Context,
-    identity: Identity,
+    /// The records under which retries can join.
+    offered: Vec<Identity>,
     writer: Writer,
     late_outcome: Option<oneshot::Sender<LateOutcome>>,
 }
@@ -86,24 +87,24 @@ impl Running {
         writer: Writer,
         late_outcome: oneshot::Sender<LateOutcome>,
     ) -> Self {
-        let (context, planned) = (keyed.buffered.context.clone(), keyed.plan.primary);
+        let context = keyed.buffered.context.clone();
         let (gateway, guard) = (&context.gateway, context.guard());
         gateway.metrics.streams_running.inc();
-        let claimed =
-            permit.reservation().records.iter().find(|own| own.identity == planned.identity);
-        if let (Some(claimed), InFlight::Wait(_)) = (claimed, context.protocol().in_flight(guard))
-            && settle::may_keep(guard, &head.headers)
-        {
+        let may_join = context.protocol().in_flight(guard) != InFlight::Conflict
+            && settle::may_keep(guard, &head.headers);
+        let mut offered = Vec::new();
+        for claimed in permit.reservation().records.iter().filter(|_| may_join) {
             let joinable = Joinable {
-                fingerprint: planned.fingerprint,
+                fingerprint: claimed.fingerprint,
                 fence: claimed.claim.fence,
                 head: to_stored(&context, head, &[], None),
                 buffer: writer.buffer(),
             };
-            gateway.streams.joinable.lock().insert(planned.identity, Arc::new(joinable));
-            keyed.plan.in_order().for_each(|planned| gateway.waiters.wake(&planned.identity));
+            gateway.streams.joinable.lock().insert(claimed.identity, Arc::new(joinable));
+            gateway.waiters.wake(&claimed.identity);
+            offered.push(claimed.identity);
         }
-        Self { context, identity: planned.identity, writer, late_outcome: Some(late_outcome) }
+        Self { context, offered, writer, late_outcome: Some(late_outcome) }
     }
 
     /// Stores the record, and then lets the readers see the end.
@@ -115,7 +116,7 @@ impl Running {
         ending: Ending,
     ) {
         let operation = self.context.operation().as_str();
-        let (tail, mut trailers, outcome) = match ending {
+        let (tail, trailers, outcome) = match ending {
             Ending::Complete { tail, body, trailers, finding } => {
                 self.context.gateway.metrics.stream_ended(operation, "complete");
                 (tail, trailers.clone(), CallOutcome::Streamed { head, body, trailers, finding })
@@ -138,14 +139,18 @@ impl Running {
             let _ = sender.send(LateOutcome { outcome, reason: None });
         }
         if outcome == Outcome::NotStored {
-            return self.writer.close(Piece::Broken(Break::Interrupted));
+            return self.writer.abort(Break::Interrupted);
         }
-        // The head has said `fresh`.
-        if let Some(trailers) = trailers.as_deref_mut().filter(|_| outcome != Outcome::Fresh) {
+        let mut replayed = trailers.as_deref().map(|lines| replayed_trailers(&self.context, lines));
+        let mut trailers = trailers.map(|trailers| *trailers);
+        // The head was sent before the outcome was known.
+        for trailers in
+            trailers.iter_mut().chain(&mut replayed).filter(|_| outcome != Outcome::Fresh)
+        {
             trailers.insert(headers::STATUS, HeaderValue::from_static(outcome.as_str()));
         }
         self.writer.write(&tail);
-        self.writer.close(Piece::End(trailers.map(|trailers: Box<HeaderMap>| *trailers)));
+        self.writer.finish(trailers, replayed);
     }
 
     fn end_unknown(&mut self, reason: UnknownReason) {
@@ -153,16 +158,18 @@ impl Running {
         if let Some(sender) = self.late_outcome.take() {
             let _ = sender
                 .send(LateOutcome { outcome: Outcome::Unknown, reason: Some(reason.as_str()) });
-            self.writer.close(Piece::Broken(Break::Unknown(reason)));
+            self.writer.abort(Break::Unknown(reason));
         }
     }
 
     /// No retry joins from now on. A later execution of the same key may have taken the place already.
-    fn withdraw(&self) {
-        let mut joinable = self.context.gateway.streams.joinable.lock();
+    fn withdraw(&mut self) {
         let is_own = |stream: &Arc<Joinable>| Arc::ptr_eq(&stream.buffer, &self.writer.buffer());
-        if joinable.get(&self.identity).is_some_and(is_own) {
-            joinable.remove(&self.identity);
+        for identity in self.offered.drain(..) {
+            let mut joinable = self.context.gateway.streams.joinable.lock();
+            if joinable.get(&identity).is_some_and(is_own) {
+                joinable.remove(&identity);
+            }
         }
     }
 }

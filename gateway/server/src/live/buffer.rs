@@ -59,7 +59,8 @@ struct State {
     charge: StreamCharge,
     /// Indexed by [`Reader::slot`].
     readers: Vec<Option<Position>>,
-    last: Option<Piece>,
+    /// The last piece for the first reader, and for those that have joined.
+    last: Option<[Piece; 2]>,
 }
 
 struct Position {
@@ -72,8 +73,10 @@ impl State {
         self.start + self.bytes.len() as u64
     }
 
+    /// The offsets of the readers that are not cut off.
     fn offsets(&self) -> impl Iterator<Item = u64> {
-        self.readers.iter().flatten().map(|position| position.offset)
+        let offsets = self.readers.iter().flatten().map(|position| position.offset);
+        offsets.filter(|offset| *offset >= self.start)
     }
 
     fn wake_readers(&mut self) {
@@ -101,7 +104,7 @@ impl State {
 
     /// Drops what all readers have, and what is too far behind the fastest one.
     fn slide(&mut self, more: usize) {
-        let slowest = self.offsets().filter(|offset| *offset >= self.start).min();
+        let slowest = self.offsets().min();
         let fastest = self.offsets().max().unwrap_or_default();
         let window = LEAD_MAX.max(self.limit as u64);
         let start = slowest.unwrap_or(self.end()).max(fastest.saturating_sub(window));
@@ -127,7 +130,7 @@ impl Buffer {
         let bytes = VecDeque::new();
         let state = State { bytes, start: 0, is_whole: true, limit, charge, readers, last: None };
         let buffer = Arc::new(Self { state: Mutex::new(state), changed: Notify::new() });
-        (Writer(Arc::clone(&buffer)), Reader { buffer, slot: 0, offset: 0 })
+        (Writer(Arc::clone(&buffer)), Reader { buffer, slot: 0, offset: 0, has_joined: false })
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -149,11 +152,11 @@ impl Buffer {
         });
         state.readers[slot] = Some(Position { offset, waker: None });
         self.changed.notify_one();
-        Some(Reader { buffer: Arc::clone(self), slot, offset })
+        Some(Reader { buffer: Arc::clone(self), slot, offset, has_joined: true })
     }
 }
 
-/// The writing end. If it is dropped without [`Writer::close`], the stream is interrupted.
+/// The writing end. If it is dropped without [`Writer::finish`], the stream is interrupted.
 pub(crate) struct Writer(Arc<Buffer>);
 
 impl Writer {
@@ -194,8 +197,17 @@ impl Writer {
         fits.then(|| [front, back, tail].concat().into())
     }
 
-    /// Ends the stream. Readers get `last` after all data. Only the first call counts.
-    pub(crate) fn close(&self, last: Piece) {
+    /// Ends the stream. Readers that have joined get the trailers of a replay.
+    pub(crate) fn finish(&self, trailers: Option<HeaderMap>, replayed: Option<HeaderMap>) {
+        self.close([trailers, replayed].map(Piece::End));
+    }
+
+    /// Breaks the stream off after the data so far, unless it has ended.
+    pub(crate) fn abort(&self, why: Break) {
+        self.close([why, why].map(Piece::Broken));
+    }
+
+    fn close(&self, last: [Piece; 2]) {
         let mut state = self.0.lock();
         state.last.get_or_insert(last);
         state.wake_readers();
@@ -204,7 +216,7 @@ impl Writer {
 
 impl Drop for Writer {
     fn drop(&mut self) {
-        self.close(Piece::Broken(Break::Interrupted));
+        self.abort(Break::Interrupted);
     }
 }
 
@@ -212,6 +224,7 @@ pub(crate) struct Reader {
     buffer: Arc<Buffer>,
     slot: usize,
     offset: u64,
+    has_joined: bool,
 }
 
 impl Reader {
@@ -241,7 +254,8 @@ impl Reader {
         let waker = (from == to).then(|| cx.waker().clone());
         state.readers[self.slot] = Some(Position { offset: self.offset, waker });
         if from == to {
-            return state.last.clone().map_or(Poll::Pending, Poll::Ready);
+            let last = state.last.as_ref().map(|last| last[usize::from(self.has_joined)].clone());
+            return last.map_or(Poll::Pending, Poll::Ready);
         }
         if !state.is_whole {
             self.buffer.changed.notify_one();
@@ -282,7 +296,7 @@ mod tests {
         writer.write(&[1; 500_000]);
         assert!(writer.has_room());
         let mut joined = writer.buffer().join(None).expect("joined");
-        writer.close(Piece::End(None));
+        writer.finish(None, None);
         assert_eq!(drain(&mut joined), (vec![1; 500_000], Some(Piece::End(None))));
         assert_eq!(writer.whole(b"x").map(|whole| whole.len()), Some(500_001));
     }

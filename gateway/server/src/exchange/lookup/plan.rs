@@ -76,9 +76,11 @@ impl Plan {
         }
     }
 
-    /// Whether the scope proves the caller. If not, only the finished record shows who may get the answer.
-    pub(crate) fn proves_owner(&self) -> bool {
-        self.in_order().all(|planned| planned.access == Access::Owner)
+    /// The record with this identity, if only its owner can reach it. For any other, only the finished
+    /// record shows who may get the answer.
+    pub(crate) fn owned(&self, identity: &Identity) -> Option<&PlannedRecord> {
+        self.in_order()
+            .find(|planned| planned.identity == *identity && planned.access == Access::Owner)
     }
 
     /// The records in the order in which they are reserved and finished.

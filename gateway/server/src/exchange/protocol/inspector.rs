@@ -200,7 +200,7 @@ impl<'a> Inspector<'a> {
         trailers: Option<&HeaderMap>,
     ) -> Finding {
         let Some(body) = body else {
-            return inspect_message(self.head, None, self.plugin, None).await;
+            return inspect_message(self.head, self.rpc, self.plugin, None).await;
         };
         self.push(body.clone()).await;
         self.take_tail().await;
@@ -223,7 +223,7 @@ async fn inspect_message(
         (Finding::Nothing, Some(Rpc::UnaryConnect)) => body
             .and_then(|body| RpcEnding::of_unary_connect(head, body))
             .map_or(Finding::Nothing, Finding::Rpc),
-        // The client's library shows an error for a success without envelopes.
+        // A success without envelopes, or one that is too large to be read up to its status.
         (Finding::Nothing, Some(Rpc::Enveloped(_))) if head.status.is_success() => {
             Finding::Malformed
         }

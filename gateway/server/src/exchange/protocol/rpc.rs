@@ -200,7 +200,12 @@ impl RpcEnding {
             (Some(end), _) => &web_trailers(&content_of(end, head)?),
             (None, _) => trailers.or((!has_messages).then_some(&head.headers))?,
         };
-        let number = |name| metadata.get(name)?.to_str().ok()?.trim().parse::<u32>().ok();
+        // Libraries differ in which of two lines they take.
+        let number = |name| {
+            let first = metadata.get(name)?;
+            let is_unanimous = metadata.get_all(name).iter().all(|line| line == first);
+            first.to_str().ok()?.trim().parse::<u32>().ok().filter(|_| is_unanimous)
+        };
         let status = RpcStatus::numbered(number(STATUS)?.try_into().ok()?)?;
         Some(Self { status, evidence: evidence(head, number(PUSHBACK).is_some()), has_messages })
     }

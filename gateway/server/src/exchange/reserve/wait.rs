@@ -40,7 +40,7 @@ pub(super) async fn reserve_or_wait(
         else {
             return Ok(outcome);
         };
-        if let Some(reply) = joiner.join_here() {
+        if let Some(reply) = joiner.join_here(&identity) {
             return Ok(ReserveOutcome::Joined(Box::new(reply)));
         }
         let now = Instant::now();
@@ -57,7 +57,7 @@ pub(super) async fn reserve_or_wait(
         let Some((_, woken)) = woken.into_iter().find(|(other, _)| *other == identity) else {
             return Ok(outcome);
         };
-        joiner.ask(deadline).await;
+        joiner.look_elsewhere(&identity, deadline).await;
         tokio::select! {
             biased;
             reply = joiner.join_there() => return Ok(ReserveOutcome::Joined(Box::new(reply))),

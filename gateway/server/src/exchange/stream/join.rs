@@ -7,7 +7,7 @@ use futures::stream;
 use http::HeaderMap;
 use http_body_util::StreamBody;
 use hyper::body::Frame;
-use oncegate_core::Answer;
+use oncegate_core::{Answer, Identity};
 use tokio::time::Instant;
 
 use super::relay;
@@ -50,8 +50,9 @@ pub(super) fn body_of(answer: &HeaderMap, source: Source) -> Body {
 /// One waiting request's attempts to join.
 pub(crate) struct Joiner<'a> {
     keyed: &'a Keyed,
-    is_allowed: bool,
-    /// Set once the other gateways have been asked.
+    /// Set if the stream cannot be adapted to this request.
+    has_declined: bool,
+    /// Set while the other gateways are asked.
     remote: Option<Box<RemoteReader>>,
 }
 
@@ -59,36 +60,35 @@ impl<'a> Joiner<'a> {
     /// Call this before reserving: if this request executes, the other gateways must reach it.
     pub(crate) fn new(keyed: &'a Keyed) -> Self {
         relay::subscribe(&keyed.buffered.context.gateway);
-        let is_allowed = keyed.plan.proves_owner();
-        Self { keyed, is_allowed, remote: None }
+        Self { keyed, has_declined: false, remote: None }
     }
 
-    /// Joins the stream, if it runs in this gateway.
-    pub(crate) fn join_here(&self) -> Option<Reply> {
-        let (request, planned) = (&self.keyed.buffered, &self.keyed.plan.primary);
+    /// Joins the stream of the record that is `busy`, if it runs in this gateway.
+    pub(crate) fn join_here(&self, busy: &Identity) -> Option<Reply> {
+        let (request, planned) = (&self.keyed.buffered, self.keyed.plan.owned(busy)?);
         let stream =
             request.context.gateway.streams.joinable.lock().get(&planned.identity).cloned();
-        let stream =
-            stream.filter(|stream| self.is_allowed && stream.fingerprint == planned.fingerprint)?;
+        let stream = stream.filter(|stream| stream.fingerprint == planned.fingerprint)?;
         let stored = self.usable(stream.head.clone())?;
         let reader =
             stream.buffer.join(last_event_id(&request.view.headers, &stored.head.headers))?;
         Some(self.reply(stored, Source::Local(reader)))
     }
 
-    /// Asks the other gateways for the stream, unless that is done or the operation runs here.
-    pub(crate) async fn ask(&mut self, deadline: Instant) {
-        let (request, planned) = (&self.keyed.buffered, &self.keyed.plan.primary);
+    /// Prepares [`Joiner::join_there`], unless the operation runs here.
+    pub(crate) async fn look_elsewhere(&mut self, busy: &Identity, deadline: Instant) {
+        let request = &self.keyed.buffered;
+        let Some(planned) = self.keyed.plan.owned(busy) else { return };
         let gateway = &request.context.gateway;
         let runs_here = gateway.in_flight.contains(&planned.identity)
             || gateway.streams.joinable.lock().contains_key(&planned.identity);
-        if self.is_allowed && self.remote.is_none() && !runs_here {
+        if !self.has_declined && self.remote.is_none() && !runs_here {
             let last_event = request.view.headers.get("last-event-id").map(|id| id.as_bytes());
-            self.remote = RemoteReader::ask(gateway, planned, last_event, deadline).await;
+            self.remote = RemoteReader::new(gateway, planned, last_event, deadline).await;
         }
     }
 
-    /// Forgets the question: the execution has ended, and the next one may be elsewhere.
+    /// Starts anew: the execution has ended, and the next one may be elsewhere.
     pub(crate) fn reset(&mut self) {
         self.remote = None;
     }
@@ -100,7 +100,7 @@ impl<'a> Joiner<'a> {
         match (self.usable(head), self.remote.take()) {
             (Some(stored), Some(remote)) => self.reply(stored, Source::Remote(remote)),
             _ => {
-                self.is_allowed = false;
+                self.has_declined = true;
                 pending().await
             }
         }

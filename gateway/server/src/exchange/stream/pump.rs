@@ -1,6 +1,6 @@
 //! Copies the body of a stream from the upstream into its buffer, within the route's limits.
 
-use std::future::pending;
+use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -47,6 +47,8 @@ pub(super) enum Cut {
     Broken(String),
     #[error("the upstream's answer is malformed or incomplete")]
     Malformed,
+    #[error("the upstream has sent nothing for `stream.idle_timeout`")]
+    Silent,
     #[error("its last reader has left, and the route cancels")]
     Cancelled,
     #[error("it has had no reader for `stream.continue_for`")]
@@ -62,7 +64,7 @@ impl Cut {
     pub(super) fn reason(&self) -> UnknownReason {
         match self {
             Self::Broken(_) | Self::Malformed => UnknownReason::BrokenAnswer,
-            Self::TooLong => UnknownReason::UpstreamTimeout,
+            Self::Silent | Self::TooLong => UnknownReason::UpstreamTimeout,
             Self::Cancelled | Self::TooLarge | Self::TooMany => UnknownReason::ConnectionLost,
         }
     }
@@ -72,7 +74,7 @@ impl Cut {
         match self {
             Self::Broken(_) | Self::Malformed => "broken",
             Self::Cancelled => "cancelled",
-            Self::TooLong | Self::TooLarge | Self::TooMany => "limit",
+            Self::Silent | Self::TooLong | Self::TooLarge | Self::TooMany => "limit",
         }
     }
 }
@@ -100,6 +102,8 @@ pub(super) async fn pump(
     let mut inspector = context.protocol().inspector(head, context.guard().max_answer);
     let (mut unattended, mut end_deadline) = (None::<Unattended>, None);
     let (mut last_byte, mut trailers) = (b'\n', None);
+    let mut timer = pin!(sleep_until(Instant::now() + settings.idle_timeout));
+    let mut idle_since = None;
     let result = loop {
         if writer.has_readers() {
             unattended = None;
@@ -110,12 +114,28 @@ pub(super) async fn pump(
             unattended =
                 Some(Unattended { deadline: Instant::now() + continues_for, bytes: 0, _permit });
         }
-        let deadline = end_deadline.or(unattended.as_ref().map(|unattended| unattended.deadline));
+        // A wait for the readers is no silence of the upstream.
+        let has_room = writer.has_room();
+        let since =
+            *idle_since.insert(idle_since.filter(|_| has_room).unwrap_or_else(Instant::now));
+        let own = end_deadline.or(unattended.as_ref().map(|unattended| unattended.deadline));
+        let deadline = own.into_iter().fold(since + settings.idle_timeout, Instant::min);
+        // The timer may fire early. That is cheaper than moving it for each event.
+        if deadline < timer.deadline() || timer.is_elapsed() {
+            timer.as_mut().reset(deadline);
+        }
         let frame = tokio::select! {
             biased;
-            () = until(deadline) => break Err(when_over),
-            frame = body.frame(), if writer.has_room() => frame,
-            () = writer.changed() => continue,
+            () = &mut timer => match Instant::now() {
+                now if own.is_some_and(|own| now >= own) => break Err(when_over),
+                now if has_room && now >= deadline => break Err(Cut::Silent),
+                _ => continue,
+            },
+            frame = body.frame(), if has_room => frame,
+            () = writer.changed() => {
+                idle_since = idle_since.filter(|_| has_room);
+                continue;
+            }
         };
         let data = match frame.map(|frame| frame.map(Frame::into_data)) {
             None => break Ok(()),
@@ -127,6 +147,7 @@ pub(super) async fn pump(
             }
         };
         last_byte = data.last().copied().unwrap_or(last_byte);
+        idle_since = None;
         let size = data.len();
         writer.write(&inspector.push(data).await);
         if inspector.is_finished() {
@@ -157,13 +178,6 @@ pub(super) async fn pump(
         finding @ (Finding::Nothing | Finding::Plugin(_) | Finding::Rpc(_)) => {
             Ending::Complete { tail, body, trailers, finding }
         }
-    }
-}
-
-async fn until(deadline: Option<Instant>) {
-    match deadline {
-        Some(deadline) => sleep_until(deadline).await,
-        None => pending().await,
     }
 }
 

@@ -4,20 +4,18 @@
 //! again for what is lost. If that gateway is silent, the rest comes from the record, provided that this
 //! same execution has completed it.
 
-use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::HeaderMap;
 use oncegate_core::{Answer, Identity, State, UnknownReason};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
-use super::message::{Content, JOINS, Join, Lines, Request, Update, WINDOW};
+use super::message::{Content, JOINS, Join, Request, Update, WINDOW};
 use super::relay;
 use crate::exchange::lookup::PlannedRecord;
-use crate::exchange::stored_answer::{StoredHead, append};
+use crate::exchange::stored_answer::{StoredHead, header_map};
 use crate::gateway::Gateway;
 use crate::live::{Break, Piece, ReaderId};
 
@@ -30,7 +28,7 @@ const INBOX_MAX: usize = 1024;
 pub(super) struct RemoteReader {
     gateway: Arc<Gateway>,
     id: ReaderId,
-    identity: Identity,
+    join: Join,
     inbox: mpsc::Receiver<Vec<u8>>,
     /// The execution, once its head has come.
     fence: Option<u64>,
@@ -40,6 +38,7 @@ pub(super) struct RemoteReader {
     digest: blake3::Hasher,
     /// The offset in the latest report, and whether that asked for a resend.
     reported: (u64, bool),
+    /// When the next request is due.
     next_report: Instant,
     unanswered: u32,
     /// The end, if the rest of the stream was taken from the record.
@@ -47,8 +46,8 @@ pub(super) struct RemoteReader {
 }
 
 impl RemoteReader {
-    /// Asks all gateways for the stream of an operation. `None` if the store carries no messages.
-    pub(super) async fn ask(
+    /// A reader for the stream of an operation. `None` if the store carries no messages.
+    pub(super) async fn new(
         gateway: &Arc<Gateway>,
         planned: &PlannedRecord,
         last_event: Option<&[u8]>,
@@ -68,10 +67,10 @@ impl RemoteReader {
             last_event: last_event.map(<[u8]>::to_vec),
             wait_ms: deadline.saturating_duration_since(now).as_millis() as u64,
         };
-        let reader = Box::new(Self {
+        Some(Box::new(Self {
             gateway,
             id,
-            identity: planned.identity,
+            join,
             inbox,
             fence: None,
             start: 0,
@@ -81,23 +80,36 @@ impl RemoteReader {
             next_report: now,
             unanswered: 0,
             last: None,
-        });
-        drop(reader.gateway.store.publish(JOINS, Request::Join(join).encode()).await);
-        Some(reader)
+        }))
     }
 
-    /// The head of the stream, when it begins. This is cancel-safe.
+    /// Asks all gateways for the stream, and returns its head when it begins. The request may be lost, so
+    /// it is repeated at doubling intervals. This is cancel-safe.
     pub(super) async fn head(&mut self) -> Answer {
-        while let Some(message) = self.inbox.recv().await {
+        loop {
+            if Instant::now() >= self.next_report {
+                drop(
+                    self.gateway
+                        .store
+                        .publish(JOINS, Request::Join(self.join.clone()).encode())
+                        .await,
+                );
+                self.next_report = Instant::now() + REPORT_INTERVAL * 2u32.pow(self.unanswered);
+                self.unanswered += 1;
+            }
+            let Ok(message) = timeout_at(self.next_report, self.inbox.recv()).await else {
+                continue;
+            };
+            let Some(message) = message else { return std::future::pending().await };
             if let Some((Update { fence, offset, content: Content::Head { status, headers } }, _)) =
                 Update::decode(&message)
             {
                 (self.fence, self.start, self.offset) = (Some(fence), offset, offset);
-                self.reported = (offset, false);
+                (self.reported, self.next_report, self.unanswered) =
+                    ((offset, false), Instant::now(), 0);
                 return Answer { status, headers, body: Vec::new() };
             }
         }
-        pending().await
     }
 
     pub(super) async fn next(&mut self) -> Piece {
@@ -138,7 +150,7 @@ impl RemoteReader {
                     return Piece::Data(Bytes::copy_from_slice(new));
                 }
                 (Content::Data | Content::Head { .. }, _) => {}
-                (Content::End { trailers }, _) => return Piece::End(trailers.map(trailers_of)),
+                (Content::End { trailers }, _) => return Piece::End(trailers.map(header_map)),
                 (Content::Broken { unknown }, _) => {
                     let reason = unknown.as_deref().and_then(UnknownReason::parse);
                     return Piece::Broken(reason.map_or(Break::Interrupted, Break::Unknown));
@@ -157,7 +169,7 @@ impl RemoteReader {
 
     /// `None` while the record does not show how this execution has ended.
     async fn rest_from_record(&mut self) -> Option<Piece> {
-        let record = self.gateway.store.peek(&self.identity).await.ok()??;
+        let record = self.gateway.store.peek(&Identity(self.join.identity)).await.ok()??;
         if Some(record.claim.fence.0) != self.fence {
             return Some(Piece::Broken(Break::Interrupted));
         }
@@ -179,12 +191,6 @@ impl RemoteReader {
             | State::Expired { .. } => None,
         }
     }
-}
-
-fn trailers_of(lines: Lines) -> HeaderMap {
-    let mut trailers = HeaderMap::new();
-    lines.into_iter().for_each(|(name, value)| append(&mut trailers, &name, value));
-    trailers
 }
 
 impl Drop for RemoteReader {

@@ -45,6 +45,21 @@ fn every_example_has_the_latest_edition() {
     }
 }
 
+#[test]
+fn the_policies_of_the_protocol_guides_can_be_copied() {
+    for page in ["streams", "grpc", "mcp"] {
+        let text = read_file(&format!("docs/guide/{page}.md"));
+        let policy = text.split("```toml\n").nth(1).and_then(|rest| rest.split("```").next());
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path().join("policy.toml");
+        fs::write(&path, policy.expect("a policy")).expect("written");
+        let mut check = Command::new(binary());
+        let output = check.arg("check").arg("--config").arg(&path).output().expect("a run");
+        let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        assert!(output.status.success() && !said.contains("warning"), "{page}: {said}");
+    }
+}
+
 const PAGES: [&str; 13] = [
     "README.md",
     "docs/operations/deployment.md",
