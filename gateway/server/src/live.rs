@@ -15,6 +15,12 @@ pub(crate) use self::buffer::{Break, Buffer, Piece, Reader, Writer};
 /// Streams without a reader. Each holds a connection to an upstream, and no client waits for it.
 const UNATTENDED_MAX: usize = 10_000;
 
+/// The bytes of streams that are being stored at a time. Storing copies a stream several times, and
+/// thousands may end together. The others wait.
+const STORING_MAX: usize = 8 << 20;
+/// What storing a stream counts at least, which also limits the number of store commands.
+const STORING_MIN: usize = 32 << 10;
+
 /// A running stream that retries may join.
 pub(crate) struct Joinable {
     pub(crate) fingerprint: Fingerprint,
@@ -46,6 +52,7 @@ pub(crate) struct LiveStreams {
     /// Set by the first request that may wait. Becomes whether the store carries messages.
     pub(crate) is_subscribed: OnceLock<watch::Receiver<Option<bool>>>,
     unattended: Arc<Semaphore>,
+    storing: Arc<Semaphore>,
 }
 
 impl Default for LiveStreams {
@@ -57,6 +64,7 @@ impl Default for LiveStreams {
             inboxes: Table::default(),
             is_subscribed: OnceLock::new(),
             unattended: Arc::new(Semaphore::new(UNATTENDED_MAX)),
+            storing: Arc::new(Semaphore::new(STORING_MAX)),
         }
     }
 }
@@ -65,6 +73,12 @@ impl LiveStreams {
     /// The permit for a stream to continue without a reader, if there is one left.
     pub(crate) fn unattended_permit(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.unattended).try_acquire_owned().ok()
+    }
+
+    /// Waits until a stream of this size may be stored.
+    pub(crate) async fn storing_permit(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        let bytes = bytes.clamp(STORING_MIN, STORING_MAX) as u32;
+        Arc::clone(&self.storing).acquire_many_owned(bytes).await.ok()
     }
 }
 

@@ -116,10 +116,15 @@ impl Running {
         ending: Ending,
     ) {
         let operation = self.context.operation().as_str();
-        let (tail, trailers, outcome) = match ending {
-            Ending::Complete { tail, body, trailers, finding } => {
+        let (tail, trailers, outcome, _storing) = match ending {
+            Ending::Complete { tail, body, trailers, finding, storing } => {
                 self.context.gateway.metrics.stream_ended(operation, "complete");
-                (tail, trailers.clone(), CallOutcome::Streamed { head, body, trailers, finding })
+                (
+                    tail,
+                    trailers.clone(),
+                    CallOutcome::Streamed { head, body, trailers, finding },
+                    storing,
+                )
             }
             Ending::Cut(cut) => {
                 self.context.gateway.metrics.stream_ended(operation, cut.label());

@@ -189,6 +189,11 @@ impl Writer {
         self.0.changed.notified().await;
     }
 
+    /// The number of bytes in the buffer.
+    pub(crate) fn size(&self) -> usize {
+        self.0.lock().bytes.len()
+    }
+
     /// All bytes, followed by `tail`. `None` if the buffer is not whole with them.
     pub(crate) fn whole(&self, tail: &[u8]) -> Option<Bytes> {
         let state = self.0.lock();

@@ -36,6 +36,8 @@ pub(super) enum Ending {
         body: Option<Bytes>,
         trailers: Option<Box<HeaderMap>>,
         finding: Finding,
+        /// To be held until the record is stored.
+        storing: Option<OwnedSemaphorePermit>,
     },
     Cut(Cut),
 }
@@ -172,11 +174,12 @@ pub(super) async fn pump(
         Ok(()) => {}
     }
     let tail = inspector.take_tail().await;
+    let storing = context.gateway.streams.storing_permit(writer.size() + tail.len()).await;
     let body = writer.whole(&tail);
     match inspector.finding(body.as_ref(), trailers.as_deref()).await {
         Finding::Malformed => Ending::Cut(Cut::Malformed),
         finding @ (Finding::Nothing | Finding::Plugin(_) | Finding::Rpc(_)) => {
-            Ending::Complete { tail, body, trailers, finding }
+            Ending::Complete { tail, body, trailers, finding, storing }
         }
     }
 }
