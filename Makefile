@@ -185,8 +185,8 @@ bench-events: setup-events
 	$(CARGO) build --locked --profile measured --package oncegate-events --package oncegate-events-yardstick
 	@$(BUILT)/bench-events $(BENCH)
 
-# Real HTTP clients with their default settings against the gateway: all, some, or those of CI, as in
-# make clients CLIENTS="curl go" or CLIENTS=quick. Last line: `clients: N passed of N, …`.
+# Real clients of HTTP, gRPC, model APIs, MCP and SOAP against the gateway: all, some, or those of CI, as in
+# make clients CLIENTS="curl grpcio" or CLIENTS=quick. Last line: `clients: N passed of N, …`.
 clients: setup-clients$(if $(filter quick,$(CLIENTS)),-quick) build
 	@$(BUILT)/clients $(CLIENTS)
 

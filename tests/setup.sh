@@ -12,6 +12,7 @@ declare -A version=(
   [actionlint]=1.7.12
   [cargo-deny]=0.19.0
   [cargo-nextest]=0.9.132
+  [go-nocgo]=1.26.3
   [kubernetes-helm]=4.2.0
   [nodejs]=24.16.0
   [redis-server]=8.8.0
@@ -46,8 +47,8 @@ for purpose; do
       needed+=(redis-server curl "${servers[@]}" "$jdk" /usr/share/java/jetty9-server.jar:libjetty9-java)
       needed+=(go:golang-go runsc npm python3-venv)
       ;;
-    clients-quick) needed+=(curl "$node" npm python3-venv) ;;
-    clients) needed+=(curl "$node" npm python3-venv "$jdk" mvn:maven go:golang-go chromium) ;;
+    clients-quick) needed+=(redis-server curl "$node" npm python3-venv) ;;
+    clients) needed+=(redis-server curl "$node" npm python3-venv "$jdk" mvn:maven go:golang-go chromium) ;;
     deploy) needed+=(promtool:prometheus systemd-analyze:systemd python3-venv) ;;
     packages)
       needed+=(musl-gcc:musl-tools buildah redis-server /etc/ssl/certs/ca-certificates.crt:ca-certificates python3-venv)
@@ -213,6 +214,7 @@ programs=tests/clients/programs into=target/clients
 if wanted clients clients-quick; then
   python_packages "$programs/python/requirements.txt" "$into/python"
   node_packages "$programs/node" "$programs/node" --ignore-scripts
+  "$into/python/bin/python" -m grpc_tools.protoc -I "$programs" -o "$into/shop.binpb" shop.proto
 fi
 if wanted clients; then
   jars "$programs/java/pom.xml" "$into/java/lib"
@@ -220,6 +222,13 @@ if wanted clients; then
   javac -d "$into/java/classes" -cp "$into/java/lib/*" "$programs"/java/*.java
   # Debian 12 has a Go without the option -C.
   (cd "$programs/go" && go build -o "$OLDPWD/$into/go-client" .)
+  # grpc-go needs a newer Go than Debian has.
+  go=go
+  if ! (cd "$programs/grpc-go" && GOTOOLCHAIN=local go list . >/dev/null 2>&1); then
+    go=$PWD/$into/go
+    from_conda go-nocgo go "$go"
+  fi
+  CGO_ENABLED=0 "$go" build -C "$programs/grpc-go" -o "$PWD/$into/grpc-go" .
 fi
 
 if wanted bench-full; then

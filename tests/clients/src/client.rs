@@ -1,12 +1,12 @@
-//! The clients, and how the program of each is run. `tests/setup.sh clients` installs them.
+//! The HTTP clients, and how the program of each is run. `tests/setup.sh clients` installs them.
 
 use crate::case::Case;
+use crate::launch::PYTHON;
 
 pub(crate) struct Client {
     /// As in `make clients CLIENTS="curl go"`.
     pub(crate) name: &'static str,
-    /// In it `{programs}` is the folder beside this source, and `{installed}` is `target/clients`.
-    command: &'static [&'static str],
+    pub(crate) command: &'static [&'static str],
     /// The route that it calls.
     pub(crate) path: &'static str,
     /// The cases that it does not support.
@@ -15,10 +15,6 @@ pub(crate) struct Client {
     pub(crate) is_quick: bool,
 }
 
-const PROGRAMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/programs");
-const INSTALLED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/clients");
-
-const PYTHON: &str = "{installed}/python/bin/python";
 const PYTHON_CLIENT: &str = "{programs}/python/client.py";
 const NODE_CLIENT: &str = "{programs}/node/client.js";
 const GO_CLIENT: &str = "{installed}/go-client";
@@ -64,12 +60,6 @@ const fn stripe(name: &'static str, command: &'static [&'static str]) -> Client 
 }
 
 impl Client {
-    pub(crate) fn command(&self) -> Vec<String> {
-        let fill =
-            |word: &&str| word.replace("{programs}", PROGRAMS).replace("{installed}", INSTALLED);
-        self.command.iter().map(fill).collect()
-    }
-
     pub(crate) fn can(&self, case: Case) -> bool {
         !self.cannot.contains(&case)
     }

@@ -22,29 +22,22 @@
 use std::collections::HashMap;
 use std::io;
 use std::path::Path;
-use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use oncegate_tests::process::{Process, Signal};
+use oncegate_tests::process::Process;
 use oncegate_tests::wait::until;
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
-use tokio::process::{ChildStdin, ChildStdout};
+use tokio::io::AsyncWriteExt;
+use tokio::process::ChildStdin;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use crate::answer::{self, Answer};
-
-/// How long a program may take to say its name. A browser and a virtual machine need some seconds.
-const STARTS_WITHIN: Duration = Duration::from_secs(60);
+use crate::launch::{Launched, Output, launch};
 
 /// How long a program may take to end by itself.
 const ENDS_WITHIN: Duration = Duration::from_secs(5);
-
-/// Proxies of this machine are not part of a client's default settings.
-const PROXIES: [&str; 6] =
-    ["http_proxy", "https_proxy", "all_proxy", "HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY"];
 
 /// The variables that name the trusted CA: for curl; for Python, Go and Java; for Node.
 const TRUST: [&str; 3] = ["CURL_CA_BUNDLE", "SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS"];
@@ -71,20 +64,9 @@ pub(crate) struct Program {
 
 impl Program {
     /// Starts it. `trusted` is the file of the authority that signs for the gateway.
-    pub(crate) async fn start(command: &[String], trusted: &Path) -> io::Result<Self> {
-        let mut process = Command::new(&command[0]);
-        process.args(&command[1..]).envs(TRUST.map(|name| (name, trusted)));
-        for proxy in PROXIES {
-            process.env_remove(proxy);
-        }
-        let stdio = [Stdio::piped(), Stdio::piped(), Stdio::inherit()];
-        let mut child = Process::spawn(&process, Signal::SIGKILL, stdio)?;
-        let input = ChildStdin::from_std(child.stdin.take().expect("stdin is a pipe"))?;
-        let output = ChildStdout::from_std(child.stdout.take().expect("stdout is a pipe"))?;
-        let mut lines = BufReader::new(output).lines();
-        let Some(name) = timeout(STARTS_WITHIN, lines.next_line()).await?? else {
-            return Err(io::Error::other("it ended at once"));
-        };
+    pub(crate) async fn start(command: &[&str], trusted: &Path) -> io::Result<Self> {
+        let Launched { child, input, first_line: name, output: lines } =
+            launch(command, &TRUST.map(|name| (name, trusted))).await?;
         let waiting = Waiting::default();
         tokio::spawn(listen(lines, Arc::clone(&waiting)));
         Ok(Self { name, input: input.into(), waiting, sent: AtomicUsize::new(0), child })
@@ -114,7 +96,7 @@ impl Program {
 }
 
 /// Reads results until the program exits. Remaining waiters then get nothing.
-async fn listen(mut lines: Lines<BufReader<ChildStdout>>, waiting: Waiting) {
+async fn listen(mut lines: Output, waiting: Waiting) {
     while let Ok(Some(line)) = lines.next_line().await {
         match answer::parse(&line) {
             Some((id, told)) => {
