@@ -4,7 +4,7 @@ use oncegate_tests::live::{LiveWorld, Reader};
 use oncegate_tests::wait::patiently;
 use oncegate_tests::{Request, StoreKind};
 
-use super::protocol::{INVALID_ARGUMENT, OK, Protocol, UNIMPLEMENTED};
+use super::protocol::{INVALID_ARGUMENT, OK, Protocol, RESOURCE_EXHAUSTED, UNIMPLEMENTED};
 
 const REFUSE: &str = "{ client_streams = \"refuse\" }";
 
@@ -67,9 +67,9 @@ async fn a_buffered_client_stream_is_one_request_if_it_ends_within_the_limits() 
     world.retry(&again(3)).await.is_replay_of(&first);
     assert_eq!(grpc.status(&world.retry(&again(2)).await).0, INVALID_ARGUMENT);
 
-    for count in [100, 2] {
+    for (count, code) in [(100, RESOURCE_EXHAUSTED), (2, UNIMPLEMENTED)] {
         let endless = upload(&world, grpc, &grpc.request(&world, "pay"), count).await;
-        assert_eq!(grpc.status(&endless.finish().await).0, UNIMPLEMENTED, "{count} messages");
+        assert_eq!(grpc.status(&endless.finish().await).0, code, "{count} messages");
     }
 }
 

@@ -34,6 +34,8 @@ fn assert_refusal(form: Form, answer: &Answer, code: usize, outcome: &str) {
         assert!(message.bytes().all(|byte| (0x20..0x7f).contains(&byte)), "{message:?}");
         let pushback = answer.header(PUSHBACK).map(|text| text.parse::<i64>().expect("a number"));
         match code {
+            // Without `Retry-After`, the client's own backoff sets the pause.
+            UNAVAILABLE if !answer.headers.has("retry-after") => assert_eq!(pushback, None),
             UNAVAILABLE => assert!(pushback.is_some_and(|pause| pause >= 0), "{answer:?}"),
             UNKNOWN | DEADLINE_EXCEEDED => assert_eq!(pushback, Some(-1), "{answer:?}"),
             _ => assert!(pushback.is_none_or(|pause| pause < 0), "{answer:?}"),

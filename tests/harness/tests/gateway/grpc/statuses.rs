@@ -193,7 +193,19 @@ async fn a_waiting_twin_runs_when_the_first_call_was_not_executed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_status_of_an_answer_beyond_max_answer_is_read() {
     let route = LiveWorld::http2_route("pay").set("max_answer", "\"1KiB\"");
-    let world = LiveWorld::start(StoreKind::Embedded, &[route]).await;
+    let buffered = LiveWorld::http2_route("buffered").set("max_answer", "\"1KiB\"");
+    let routes = [route, buffered.set("stream", "{ answers = \"none\" }")];
+    let world = LiveWorld::start(StoreKind::Embedded, &routes).await;
+
+    // A route without streams settles such an answer before its status has come.
+    let (grpc, request) = (Protocol::Grpc, Protocol::Grpc.request(&world, "buffered"));
+    let (reader, mut call) = world.execute(Http2, &request).await;
+    grpc.head(&mut call).await;
+    call.send(grpc.message(&[7; 5000])).await;
+    grpc.end(call, 13).await;
+    assert_eq!(grpc.status(&reader.finish().await).0, 13);
+    assert_eq!(retry_outcome(&world, &request).await, "unknown");
+
     for protocol in PROTOCOLS {
         for (code, expected) in [(OK, "tombstone"), (13, "unknown")] {
             let request = protocol.request(&world, "pay");

@@ -6,7 +6,25 @@ use oncegate_tests::wait::until;
 use oncegate_tests::{StoreKind, case};
 
 use super::waiting;
-use crate::streams::{ONE, THREE, TWO, begin};
+use crate::streams::{EVENTS, ONE, THREE, TWO, begin};
+
+/// Waits until a gateway listens for requests to join.
+async fn until_subscribed(world: &LiveWorld) {
+    until("a gateway to subscribe", async || {
+        world.store.cli(&["PUBSUB", "CHANNELS"]).contains("gateway-").then_some(())
+    })
+    .await;
+}
+
+/// Waits until the second gateway has published a request to join.
+async fn until_asked(world: &LiveWorld) {
+    until("the retry to ask", async || {
+        let metrics = world.gateways[1].metrics().await;
+        let calls = "oncegate_store_command_duration_seconds_count";
+        (metrics.sum(calls, &[("command", "publish")]) > 0).then_some(())
+    })
+    .await;
+}
 
 case!(on both,
     async fn a_broken_stream_is_broken_for_every_reader(store) {
@@ -43,16 +61,20 @@ async fn a_joined_stream_is_broken_off_when_its_gateway_dies() {
     late.finish().await.is_unknown();
 }
 
-/// Otherwise the stream would run without the limits for a stream that nobody reads.
+/// Otherwise the stream would run without the limits for a stream that nobody reads. The gateway dies
+/// before the head: a reader that has begun to read may be silent for a minute.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_reader_at_a_dead_gateway_stops_counting() {
     let route = waiting("chat").set("stream", "{ on_disconnect = \"cancel\" }");
     let mut world = LiveWorld::with_peer(StoreKind::Redis, &[route]).await;
     let request = world.request("chat");
-    let (first, call) = begin(&world, Http1, &request).await;
-    let mut joined = world.join(Http1, &world.gateways[1], &request).await;
-    joined.reads(ONE).await;
+    let (mut first, mut call) = world.execute(Http1, &request).await;
+    until_subscribed(&world).await;
+    let _retry = Reader::open(Http1, world.gateways[1].address(), &request).await;
+    until_asked(&world).await;
     world.gateways.remove(1).kill();
+    call.head(200, &[EVENTS]).await;
+    first.head().await;
     drop(first);
     call.until_cancelled().await;
     world.settled(&request).await.is_unknown();
@@ -114,19 +136,11 @@ async fn a_retry_whose_request_to_join_is_lost_asks_again() {
     let world = LiveWorld::with_peer(StoreKind::Redis, &[route]).await;
     let request = world.request("chat");
     let (_first, _call) = begin(&world, Http1, &request).await;
-    until("the gateway to subscribe", async || {
-        world.store.cli(&["PUBSUB", "CHANNELS"]).contains("gateway-").then_some(())
-    })
-    .await;
+    until_subscribed(&world).await;
     world.gateways[0].pause();
     world.store.cli(&["CLIENT", "KILL", "TYPE", "pubsub"]);
     let mut retry = Reader::open(Http1, world.gateways[1].address(), &request).await;
-    until("the retry to ask", async || {
-        let metrics = world.gateways[1].metrics().await;
-        let calls = "oncegate_store_command_duration_seconds_count";
-        (metrics.sum(calls, &[("command", "publish")]) > 0).then_some(())
-    })
-    .await;
+    until_asked(&world).await;
     world.gateways[0].resume();
     retry.reads(ONE).await;
 }

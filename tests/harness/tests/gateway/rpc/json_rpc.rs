@@ -8,9 +8,12 @@ use serde_json::{Value, json};
 use super::{JSON, answered, assert_refusal, error, json_of, message, post, result};
 use crate::common::{RUNS, retry_outcome};
 
+const METHODS: &str = "methods = { transfer = { param = \"/request_id\" }, \
+                       send = { header = \"Idempotency-Key\" }, book = { derive = true } }";
+
 async fn start(store: StoreKind) -> LiveWorld {
-    let methods = "transfer = { param = \"/request_id\" }, send = { header = \"Idempotency-Key\" }, book = { derive = true }";
-    super::start(store, "builtin:json-rpc", &format!("{{ methods = {{ {methods} }} }}")).await
+    let config = format!("{{ {METHODS}, errors = {{ store = [4001] }} }}");
+    super::start(store, "builtin:json-rpc", &config).await
 }
 
 fn transfer(id: impl Into<Value>, key: &str) -> Value {
@@ -93,9 +96,14 @@ async fn refusals_are_json_rpc_errors_with_the_id_of_the_refused_call() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_error_under_200_counts_by_its_code() {
     let world = start(StoreKind::Embedded).await;
-    for (code, expected) in
-        [(-32700, RUNS), (-32600, RUNS), (-32601, RUNS), (-32603, "unknown"), (4001, "replayed")]
-    {
+    for (code, expected) in [
+        (-32700, RUNS),
+        (-32600, RUNS),
+        (-32601, RUNS),
+        (-32603, "unknown"),
+        (4001, "replayed"),
+        (4002, "unknown"),
+    ] {
         let key = world.new_key();
         answered(&world, &post("rpc", &transfer(1, &key)), &error(1, code)).await;
         let retry = post("rpc", &transfer(2, &key));
@@ -125,13 +133,38 @@ async fn a_notification_with_effects_runs_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_batch_with_effects_runs_once_and_a_batch_of_reads_passes() {
+async fn a_call_runs_once_in_any_batch_and_a_batch_of_reads_passes() {
     let world = start(StoreKind::Embedded).await;
     let reads =
         post("rpc", &json!([message(1, "balance", json!([])), message(2, "rate", json!([]))]));
     for number in [1, 2] {
         answered(&world, &reads, &json!([result(1, json!(number)), result(2, json!(0))])).await;
     }
+
+    let (key, read) = (world.new_key(), |id: u64, method| message(id, method, json!([])));
+    let first = json!([result(1, json!(100)), result(2, json!("done"))]);
+    answered(&world, &post("rpc", &json!([read(1, "balance"), transfer(2, &key)])), &first).await;
+    let alone = world.retry(&post("rpc", &transfer(1, &key))).await;
+    assert_eq!(json_of(&alone), result(1, json!("done")));
+
+    // The new call was never sent, so it must not get the result of the call that had its id.
+    let other = world.retry(&post("rpc", &json!([transfer(7, &key), read(1, "rate")]))).await;
+    let other = json_of(&other);
+    assert_eq!((&other[0], &other[1]["id"]), (&result(7, json!("done")), &json!(1)), "{other}");
+    assert_eq!(other[1]["error"]["data"]["code"], "not-forwarded");
+
+    let several = post("rpc", &json!([transfer(1, &key), transfer(2, &world.new_key())]));
+    let refused = json_of(&world.retry(&several).await);
+    for (index, id) in [(0, 1), (1, 2)] {
+        assert_eq!(refused[index]["id"], id, "{refused}");
+        assert_eq!(refused[index]["error"]["data"]["code"], "batch-refused");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_whole_batch_can_be_one_operation() {
+    let config = format!("{{ {METHODS}, batches = \"whole\" }}");
+    let world = super::start(StoreKind::Embedded, "builtin:json-rpc", &config).await;
 
     // The retry swaps the ids, and the server answers in another order than it was asked.
     let keys = [world.new_key(), world.new_key()];

@@ -27,6 +27,13 @@ fn sent() -> Value {
     json!({ "content": [{ "type": "text", "text": "sent" }] })
 }
 
+/// An error that servers send before a tool starts.
+fn unknown_tool() -> Value {
+    let mut unknown = error(1, -32602);
+    unknown["error"]["message"] = json!("Unknown tool: send_email");
+    unknown
+}
+
 fn event(message: &Value) -> String {
     format!("event: message\r\ndata: {message}\r\n\r\n")
 }
@@ -49,8 +56,9 @@ fn messages(stream: &str) -> Vec<Value> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_tool_runs_once_wherever_its_key_is_and_everything_else_passes() {
-    let (world, key) = (start(StoreKind::Embedded).await, "one-key-for-all-tools");
+    let world = start(StoreKind::Embedded).await;
     let call = |id: u64, name: &str, to: &str| {
+        let key = &format!("the-key-of-{name}");
         let meta = json!({ "idempotency-key": key, "progressToken": id });
         let arguments = json!({ "to": to, "idempotency_key": key });
         tool(id, json!({ "name": name, "arguments": arguments, "_meta": meta })).key(key)
@@ -131,7 +139,8 @@ async fn the_last_message_of_a_stream_decides_about_the_key() {
     for (last, expected) in [
         (Some(result(1, sent())), "replayed"),
         (Some(result(1, failed)), "replayed"),
-        (Some(error(1, -32601)), RUNS),
+        (Some(unknown_tool()), RUNS),
+        (Some(error(1, -32602)), "unknown"),
         (Some(error(1, -32603)), "unknown"),
         (None, "unknown"),
     ] {
@@ -209,14 +218,17 @@ async fn a_broken_tool_call_is_unknown_and_its_retry_gets_a_json_rpc_error() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_error_frees_the_key_after_the_tool_has_reported_progress() {
     let world = start(StoreKind::Embedded).await;
-    for code in [-32601, -32602] {
+    for last in [error(1, -32601), error(1, -32602), unknown_tool()] {
         let params = email(&world.new_key());
         let (reader, mut call) = world.execute(Http1, &tool(1, params.clone())).await;
         call.head(200, &[EVENTS]).await;
-        call.send(log_event() + &event(&error(1, code))).await;
+        let progress = json!({ "progressToken": 1, "progress": 1 });
+        let progress =
+            json!({ "jsonrpc": "2.0", "method": "notifications/progress", "params": progress });
+        call.send(event(&progress) + &event(&last)).await;
         call.end().await;
         reader.finish().await;
-        assert_ne!(retry_outcome(&world, &tool(2, params)).await, RUNS, "{code}");
+        assert_ne!(retry_outcome(&world, &tool(2, params)).await, RUNS, "{last}");
     }
 }
 

@@ -1,10 +1,13 @@
 //! Streams that break, whose clients leave, or that outlast a timeout.
 
+use std::time::Duration;
+
 use oncegate_tests::live::Version::{Http1, Http2};
 use oncegate_tests::live::{LiveWorld, Reader, VERSIONS};
 use oncegate_tests::wait::until;
 use oncegate_tests::world::payment;
 use oncegate_tests::{Reply, StoreKind, World, case};
+use tokio::time::timeout;
 
 use super::{EVENTS, ONE, THREE, TWO, begin, event_of, until_ended};
 
@@ -183,17 +186,23 @@ async fn a_stream_that_begins_after_answer_within_is_joined_and_stored() {
 
 /// A client that waits is no limit: an upstream whose machine has died would hold the key for ever.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_that_is_silent_for_the_idle_timeout_of_its_upstream_is_unknown() {
-    let mut world = LiveWorld::empty(StoreKind::Embedded).await;
-    let url = world.upstream.url();
-    let upstream = format!("[upstream.idle]\nendpoints = [{url:?}]\nidle_timeout = \"1s\"\n");
-    let policy = world.policy(&[LiveWorld::route("chat").set("upstream", "\"idle\"")]);
-    world.add_gateway(&policy.section(&upstream)).await;
+async fn a_stream_that_is_silent_for_its_idle_timeout_is_unknown() {
+    let route = LiveWorld::route("chat").set("stream", "{ idle_timeout = \"2s\" }");
+    let world = LiveWorld::start(StoreKind::Embedded, &[route]).await;
+    let (busy_reader, mut busy_call) = begin(&world, Http1, &world.request("chat")).await;
     let request = world.request("chat");
     let (reader, call) = begin(&world, Http1, &request).await;
-    call.until_cancelled().await;
+
+    // The older stream keeps sending, so the limit does not end it.
+    let mut cancelled = std::pin::pin!(call.until_cancelled());
+    while timeout(Duration::from_millis(100), &mut cancelled).await.is_err() {
+        busy_call.send(": ping\n\n").await;
+    }
+    busy_call.end().await;
+    busy_reader.finish().await;
     reader.broken().await;
     world.retry(&request).await.is_unknown();
+    until_ended(&world, "chat", "limit", 1).await;
 }
 
 /// Such a body has no end marker, so only its content can show that the upstream has died.
