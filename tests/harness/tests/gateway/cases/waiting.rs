@@ -150,7 +150,9 @@ async fn a_waiting_retry_survives_a_broken_subscription() {
     pair.upstream.until_runs(1).await;
     let waiting = pair.gateways[1].spawn_send(payment(KEY));
     pair.until_waiting(1).await;
-    assert_eq!(pair.store.cli(&["CLIENT", "KILL", "TYPE", "pubsub"]), "1");
+    // The first gateway subscribes too, in the background, to hear of retries that join a stream.
+    let killed = pair.store.cli(&["CLIENT", "KILL", "TYPE", "pubsub"]);
+    assert!(["1", "2"].contains(&killed.as_str()), "{killed}");
     gate.open();
     let first = first.await.expect("the client lives");
     waiting.await.expect("the client lives").is_replay_of(first.is_fresh(201));
