@@ -27,7 +27,7 @@ if [ ! -f "$counts" ]; then
   trap 'rm -rf "$scratch"' EXIT
   echo "release: counting under load" >&2
   ONCEGATE_BIN=$program LLVM_PROFILE_FILE=$scratch/%m.profraw \
-    "$target/release/bench" --quick --rounds 2 --only P1,P2,P3,P5,P9,P11,P12 >"$scratch/said"
+    "$target/release/bench" --quick --rounds 2 --only P1,P2,P3,P5,P9,P11,P12,P13,P14 >"$scratch/said"
   "$(rustc --print sysroot)/lib/rustlib/$host/bin/llvm-profdata" merge --sparse \
     -o "$scratch/counts" "$scratch"/*.profraw
   mv "$scratch/counts" "$counts"

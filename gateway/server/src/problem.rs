@@ -5,6 +5,7 @@
 mod description;
 mod detail;
 mod form;
+mod retry;
 mod table;
 
 use std::time::Duration;
@@ -18,7 +19,7 @@ use oncegate_plugin_host::{DeriveError, GatewayRefusal, Refusal as PluginRefusal
 use oncegate_policy::{ProblemSettings, Route};
 
 use self::form::ProblemFields;
-pub(crate) use self::table::Retry;
+pub(crate) use self::retry::Retry;
 use crate::headers;
 use crate::outcome::Outcome;
 
@@ -154,11 +155,6 @@ impl Problem {
                 | Self::ExpectationFailed
                 | Self::UpgradeRefused
         )
-    }
-
-    /// What the client may do next.
-    pub(crate) fn retry(&self) -> Retry {
-        self.row().retry
     }
 
     /// The problem as a protocol gets it, to write it in its own form.

@@ -143,6 +143,10 @@ pub(crate) async fn unprotected_stream(mut request: Unguarded, why: &'static str
 /// Counts every such request, but limits the log rate: during an outage all requests come here.
 pub(super) fn report_unprotected(context: &Context, why: &'static str) {
     context.gateway.metrics.sent_unprotected(context.operation().as_str(), why);
+    // A plugin bypasses what needs no protection, such as a query.
+    if why == "bypass" {
+        return;
+    }
     static LAST_LOG: Mutex<Option<(Instant, u64)>> = Mutex::new(None);
     let mut last_log = LAST_LOG.lock().unwrap_or_else(PoisonError::into_inner);
     let now = Instant::now();

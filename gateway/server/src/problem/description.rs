@@ -8,7 +8,7 @@ use http::HeaderMap;
 use oncegate_policy::Contract;
 
 use super::Problem;
-use super::table::Retry;
+use super::retry::Retry;
 
 /// What a refusal tells the client. Metrics and logs use [`Problem::code`] instead.
 pub(crate) struct Description<'a> {

@@ -17,7 +17,7 @@ use crate::framing::envelope::{END_FRAME_MAX, EndFrame, Envelope, EnvelopeScanne
 use crate::headers;
 use crate::live::Break;
 use crate::outcome::Outcome;
-use crate::problem::{Problem, Retry};
+use crate::problem::Problem;
 
 const STATUS: &str = "grpc-status";
 const MESSAGE: &str = "grpc-message";
@@ -86,7 +86,7 @@ struct Failure {
 
 impl Failure {
     fn new(problem: &Problem, described: &GatewayRefusal) -> Self {
-        let may_retry = problem.retry() == Retry::SameKey;
+        let may_retry = described.retry == Retry::SameKey.as_str();
         let status = match (problem.outcome(), problem.status()) {
             (Outcome::Unknown, 504) => RpcStatus::DEADLINE_EXCEEDED,
             (Outcome::Unknown, _) => RpcStatus::UNKNOWN,

@@ -15,7 +15,9 @@ fn every_file_begins_with_what_it_is_for() {
 #[test]
 fn status_codes_are_chosen_in_one_table() {
     let files = files_of_type("gateway/server/src/exchange", "rs");
-    for file in files.iter().filter(|file| !file.ends_with("respond.rs")) {
+    // These two only convert a number that was chosen elsewhere.
+    let converts = ["stored_answer.rs", "rpc.rs"];
+    for file in files.iter().filter(|file| !converts.iter().any(|name| file.ends_with(name))) {
         assert!(!read_file(file).contains("StatusCode::"), "{}", file.display());
     }
 }
