@@ -48,9 +48,9 @@ pub(crate) struct Message<'a> {
 
 /// A range of the canonical form that is sorted as a whole.
 struct Piece {
-    number: u32,
-    /// Set in an unordered field. Comparing it is cheaper than comparing the bytes.
-    hash: Option<u32>,
+    /// The field number, and below it the piece's offset. In an unordered field, a hash of its
+    /// bytes takes the place of the offset.
+    order: u64,
     range: Range<usize>,
 }
 
@@ -86,6 +86,7 @@ impl<'a> Message<'a> {
         let (first_piece, start) = (pieces.len(), self.canonical.len());
         let mut key_field = None;
         while !rest.is_empty() {
+            let before = rest;
             let field = Field::read(&mut rest).ok_or(WireError::Malformed)?;
             let rule = rules.fields.iter().find(|(number, _)| *number == field.number);
             let from = self.canonical.len();
@@ -96,22 +97,28 @@ impl<'a> Message<'a> {
                     continue;
                 }
                 Some(rule) if !rule.fields.is_empty() => {
-                    self.append_nested(&field, rule, pieces)?
+                    self.append_nested(&field, rule, pieces)?;
                 }
-                Some(_) | None => self.canonical.extend_from_slice(field.whole),
+                Some(_) => self.canonical.extend_from_slice(field.whole),
+                None => {
+                    skip_occurrences(field.number, &mut rest);
+                    self.canonical.extend_from_slice(&before[..before.len() - rest.len()]);
+                }
             }
             if rule.is_some_and(|(_, rule)| rule.is_ignored) {
                 self.canonical.truncate(from);
                 continue;
             }
             let is_unordered = rule.is_some_and(|(_, rule)| rule.is_unordered);
-            let hash = is_unordered.then(|| fnv(&self.canonical[from..]));
-            let range = from..self.canonical.len();
+            let (number, range) = (u64::from(field.number), from..self.canonical.len());
             match pieces[first_piece..].last_mut() {
-                Some(last) if last.number == field.number && !is_unordered => {
+                Some(last) if last.order >> 32 == number && !is_unordered => {
                     last.range.end = range.end;
                 }
-                _ => pieces.push(Piece { number: field.number, hash, range }),
+                _ => {
+                    let low = if is_unordered { fnv(&self.canonical[from..]) } else { from as u32 };
+                    pieces.push(Piece { order: number << 32 | u64::from(low), range });
+                }
             }
             if pieces.len() - first_piece > PIECES_MAX {
                 return Err(WireError::TooManyPieces);
@@ -146,13 +153,10 @@ impl<'a> Message<'a> {
     /// Sorts the pieces, which fill the canonical form from `start` to its end.
     fn sort(&mut self, pieces: &mut [Piece], start: usize) {
         let bytes = &mut self.canonical;
-        pieces.sort_unstable_by(|one, other| {
-            let by_bytes = || bytes[one.range.clone()].cmp(&bytes[other.range.clone()]);
-            (one.number, one.hash).cmp(&(other.number, other.hash)).then_with(|| match one.hash {
-                Some(_) => by_bytes(),
-                None => one.range.start.cmp(&other.range.start),
-            })
-        });
+        pieces.sort_unstable_by_key(|piece| piece.order);
+        for same_hash in pieces.chunk_by_mut(|one, other| one.order == other.order) {
+            same_hash.sort_unstable_by_key(|piece| &bytes[piece.range.clone()]);
+        }
         if pieces.is_sorted_by_key(|piece| piece.range.start) {
             return;
         }
@@ -202,6 +206,14 @@ impl<'a> Field<'a> {
             }
             (_, kind) = tag(rest)?;
         }
+    }
+}
+
+/// Skips the adjacent occurrences of a field, so that a long list is copied at once.
+fn skip_occurrences(number: u32, rest: &mut &[u8]) {
+    let mut ahead = *rest;
+    while Field::read(&mut ahead).is_some_and(|field| field.number == number) {
+        *rest = ahead;
     }
 }
 

@@ -15,16 +15,17 @@ const METHOD_NOT_FOUND: i64 = -32601;
 const INVALID_PARAMS: i64 = -32602;
 const INTERNAL_ERROR: i64 = -32603;
 
-/// MCP's errors that ask the client to call again: header mismatch, missing client capability,
-/// unsupported protocol version, URL elicitation required.
-const MCP_CALL_AGAIN: [i64; 4] = [-32020, -32021, -32022, -32042];
+/// MCP's errors with which a tool asks the client to call again: missing client capability, and URL
+/// elicitation required.
+const MCP_CALL_AGAIN: [i64; 2] = [-32021, -32042];
 
 /// The HTTP statuses with which a transport refuses a request, such as 404 for an expired session.
 const TRANSPORT_REFUSALS: [u16; 6] = [400, 404, 405, 406, 413, 415];
 
 /// How MCP's specification and SDKs begin the message of an error that comes before a tool starts.
-const BEFORE_THE_TOOL: [&str; 9] = [
+const BEFORE_THE_TOOL: [&str; 10] = [
     "parse error",
+    "method not found",
     "invalid request:",
     "invalid params",
     "invalid arguments",
@@ -177,9 +178,9 @@ fn of_error(error: Json<'_>, head: Head, settings: &Settings) -> Option<Meaning>
         [PARSE_ERROR, INVALID_REQUEST, METHOD_NOT_FOUND, INVALID_PARAMS].contains(&code);
     let is_proof = match settings.dialect {
         Dialect::JsonRpc => is_standard,
-        Dialect::Mcp => {
-            MCP_CALL_AGAIN.contains(&code) || (is_standard && is_before_the_tool(error, head))
-        }
+        Dialect::Mcp if MCP_CALL_AGAIN.contains(&code) => true,
+        // In a stream, earlier messages may have shown that the tool runs.
+        Dialect::Mcp => is_standard && !head.is_stream && is_before_the_tool(error),
     };
     settings.error_meaning(code).or(is_proof.then_some(Meaning::Release))
 }
@@ -187,7 +188,7 @@ fn of_error(error: Json<'_>, head: Head, settings: &Settings) -> Option<Meaning>
 /// In MCP the standard codes prove nothing. The TypeScript SDK sends "invalid params" when a tool
 /// has returned an invalid result. The Python SDK sends it for any validation error in a low-level
 /// handler, and passes on the errors of requests that a running tool makes.
-fn is_before_the_tool(error: Json<'_>, head: Head) -> bool {
+fn is_before_the_tool(error: Json<'_>) -> bool {
     let Some(message) = error.at(&["message"]).ok().flatten().and_then(Json::string) else {
         return false;
     };
@@ -198,6 +199,4 @@ fn is_before_the_tool(error: Json<'_>, head: Head) -> bool {
     BEFORE_THE_TOOL.iter().any(|start| message.starts_with(start))
         || [" not found", " disabled"].iter().any(is_about_tool)
         || message == "invalid request"
-        // In a stream, this may be the client's answer to a request of the tool.
-        || (message.starts_with("method not found") && !head.is_stream)
 }

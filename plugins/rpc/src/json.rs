@@ -193,13 +193,16 @@ fn end_of_value(text: &[u8], start: usize) -> Option<usize> {
 }
 
 fn end_of_string(text: &[u8], start: usize) -> Option<usize> {
-    let mut at = start + 1;
+    // Most strings and runs between escapes are short, and end before `memchr2` would pay off.
+    const SHORT_BYTES: usize = 32;
+    let (mut at, mut run_start) = (start + 1, start);
     loop {
-        at += memchr2(b'"', b'\\', text.get(at..)?)?;
-        if text[at] == b'"' {
-            return Some(at + 1);
+        match text.get(at)? {
+            b'"' => return Some(at + 1),
+            b'\\' => (at, run_start) = (at + 2, at),
+            _ if at - run_start < SHORT_BYTES => at += 1,
+            _ => at += memchr2(b'"', b'\\', &text[at..])?,
         }
-        at += 2;
     }
 }
 
@@ -247,7 +250,7 @@ mod tests {
     }
 
     fn any_json() -> impl Strategy<Value = Value> {
-        let text = || "[a-c\"\\\\{}\\[\\],: \né]{0,5}";
+        let text = || "[a-c\"\\\\{}\\[\\],: \né]{0,5}(x{40}[\"\\\\]?)?";
         let leaf = prop_oneof![
             Just(Value::Null),
             any::<bool>().prop_map(Value::from),

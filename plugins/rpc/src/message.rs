@@ -84,7 +84,7 @@ pub(crate) fn answer_body() -> Option<Vec<u8>> {
 pub(crate) fn is_stream() -> bool {
     let content_type = answer::header("content-type").unwrap_or_default().to_ascii_lowercase();
     let essence = content_type.split(';').next().unwrap_or_default();
-    let kinds = ["event-stream", "ndjson", "jsonl", "json-lines", "json-seq", "stream+json"];
+    let kinds = ["event-stream", "ndjson", "jsonl", "stream+json"];
     kinds.iter().any(|kind| essence.contains(kind))
 }
 

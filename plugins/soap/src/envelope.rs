@@ -99,11 +99,22 @@ struct Reader<'a> {
     /// The namespaces in the Body. The canonical form spells each out once.
     namespaces: Vec<String>,
     has_body: bool,
+    /// Whether to stop at the first child of the Body, unless that is a fault.
+    stops_early: bool,
 }
 
 impl Envelope {
     /// `key` names an element, at any depth, whose text is wanted.
     pub(crate) fn read(bytes: &[u8], key: Option<&Name>) -> Self {
+        Self::read_with(bytes, key, false)
+    }
+
+    /// Reads only the headers and a fault, so a large Body costs little.
+    pub(crate) fn read_start(bytes: &[u8]) -> Self {
+        Self::read_with(bytes, None, true)
+    }
+
+    fn read_with(bytes: &[u8], key: Option<&Name>, stops_early: bool) -> Self {
         let mut reader = Reader {
             envelope: Self::default(),
             key,
@@ -111,6 +122,7 @@ impl Envelope {
             text: String::new(),
             namespaces: Vec::new(),
             has_body: false,
+            stops_early,
         };
         let error = reader.read(bytes).err();
         Self { error, ..reader.envelope }
@@ -128,6 +140,10 @@ impl Reader<'_> {
         let mut xml = NsReader::from_str(text);
         xml.config_mut().expand_empty_elements = true;
         loop {
+            let is_in_content = self.open.get(2).is_some_and(|open| open.is_in_body);
+            if self.stops_early && is_in_content && !self.envelope.is_fault {
+                return Ok(());
+            }
             let start = offset + xml.buffer_position() as usize;
             let event = xml.read_event().map_err(|_| MALFORMED)?;
             let tag = start..offset + xml.buffer_position() as usize;

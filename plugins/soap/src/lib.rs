@@ -62,7 +62,11 @@ impl Plugin for Soap {
             let rule = "This route does not support attachments (MTOM). Send a plain envelope.";
             return Ok(bad_request("malformed-envelope", rule));
         }
-        let envelope = self.request();
+        let element = match &self.source {
+            Source::Element(name) => Some(name),
+            Source::MessageId | Source::Header(_) => None,
+        };
+        let envelope = Envelope::read(&read_all(body::read), element);
         if let Some(rule) = envelope.error {
             return Ok(bad_request("malformed-envelope", rule));
         }
@@ -93,7 +97,7 @@ impl Interpret for Soap {
         if [401, 403, 429].contains(&answer::status()) {
             return Ok(None);
         }
-        let envelope = Envelope::read(&read_all(answer::read), None);
+        let envelope = Envelope::read_start(&read_all(answer::read));
         let meaning = envelope.is_fault.then(|| fault::meaning(&envelope, self.sender_faults));
         Ok(meaning.map(|meaning| interpretation(meaning, true)))
     }
@@ -104,7 +108,7 @@ impl Refuse for Soap {
         if [401, 403].contains(&why.status) {
             return Ok(None);
         }
-        let envelope = self.request();
+        let envelope = Envelope::read_start(&read_all(body::read));
         let content_type = body::content_type().unwrap_or_default().to_ascii_lowercase();
         let by_type = if content_type.contains("soap+xml") { SOAP_1_2 } else { SOAP_1_1 };
         let relates_to = envelope.addressing.zip(message_id(&envelope));
@@ -114,7 +118,7 @@ impl Refuse for Soap {
 
 impl Remember for Soap {
     fn remember(&self) -> Result<Vec<u8>, String> {
-        let envelope = self.request();
+        let envelope = Envelope::read_start(&read_all(body::read));
         Ok(message_id(&envelope).unwrap_or_default().into())
     }
 }
@@ -122,7 +126,7 @@ impl Remember for Soap {
 impl Adapt for Soap {
     /// Makes a `RelatesTo` that names the first request name the retry.
     fn adapt(&self, about: &Replay) -> Result<Vec<Edit>, String> {
-        let retry = self.request();
+        let retry = Envelope::read_start(&read_all(body::read));
         let id = message_id(&retry);
         if about.remembered.is_empty() || id.map(str::as_bytes) == Some(&about.remembered) {
             return Ok(Vec::new());
@@ -134,23 +138,13 @@ impl Adapt for Soap {
             };
             Edit::Splice((range.start as u64, range.len() as u64, text.into()))
         };
-        let stored = Envelope::read(&read_all(answer::read), None);
+        let stored = Envelope::read_start(&read_all(answer::read));
         let to_first = |relates_to: &&Leaf| relates_to.text.as_bytes() == about.remembered;
         Ok(stored.relates_to.iter().filter(to_first).map(edit).collect())
     }
 }
 
 export!(Soap, interpret, refuse, remember, adapt);
-
-impl Soap {
-    fn request(&self) -> Envelope {
-        let key = match &self.source {
-            Source::Element(name) => Some(name),
-            Source::MessageId | Source::Header(_) => None,
-        };
-        Envelope::read(&read_all(body::read), key)
-    }
-}
 
 /// The source of the key, and what to tell a client that sends none.
 fn read_source(config: &mut Config) -> (Source, String) {

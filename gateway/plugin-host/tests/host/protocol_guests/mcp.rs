@@ -157,7 +157,8 @@ async fn a_stream_ends_with_the_response_and_is_unknown_without_it() {
         (progress("1"), None),
         (call("1", "elicitation/create", "{}"), None),
         (result("1", "{}"), Some((Store, true))),
-        (error("1", -32601, "Method not found"), Some((Unknown, true))),
+        (error("1", -32602, "Unknown tool: nested"), Some((Unknown, true))),
+        (error("1", -32042, "URL elicitation required"), Some((Release, true))),
         ("{\"id\":1,\"result\":{".into(), Some((Unknown, false))),
         (String::new(), Some((Unknown, true))),
     ] {

@@ -139,7 +139,8 @@ async fn the_last_message_of_a_stream_decides_about_the_key() {
     for (last, expected) in [
         (Some(result(1, sent())), "replayed"),
         (Some(result(1, failed)), "replayed"),
-        (Some(unknown_tool()), RUNS),
+        (Some(error(1, -32042)), RUNS),
+        (Some(unknown_tool()), "unknown"),
         (Some(error(1, -32602)), "unknown"),
         (Some(error(1, -32603)), "unknown"),
         (None, "unknown"),
