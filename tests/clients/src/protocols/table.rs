@@ -252,7 +252,7 @@ pub(super) fn is_possible(case: Case, library: &Library, mode: &str, server: &Se
     match (case, mode) {
         // grpcio and grpc-go do not implement `hedgingPolicy`.
         (Case::Hedged, _) => library.name == "grpc-js",
-        // After a timeout, such a client asks the server to cancel the tool.
+        // After a timeout, such a client sends `notifications/cancelled`, which may stop the tool.
         (Case::Deadline, MCP_WITH_SESSIONS) => false,
         // The other server keeps no sessions, so it cannot ask such a client.
         (Case::InputRequired, MCP_WITH_SESSIONS) => server.name == "mcp-python",

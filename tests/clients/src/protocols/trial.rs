@@ -41,7 +41,8 @@ impl<'a> Trial<'a> {
         static ORDERS: AtomicUsize = AtomicUsize::new(0);
         let protocol = service.server.protocol;
         let usual = |&(method, key_in)| USUAL_CASES.map(|case| (case, method, key_in));
-        let cases = protocol.calls.iter().flat_map(usual).chain(protocol.more_cases.to_vec());
+        let cases =
+            protocol.calls.iter().flat_map(usual).chain(protocol.more_cases.iter().copied());
         let mut trials = Vec::new();
         for (case, method, key_in) in cases {
             for &caller in callers {
