@@ -177,10 +177,10 @@ async fn a_route_that_cancels_waits_for_its_last_reader_at_any_gateway() {
     let world = LiveWorld::with_peer(StoreKind::Redis, &[route]).await;
     for gateway in &world.gateways {
         let request = world.request("chat");
-        let (reader, mut call) = begin(&world, Http1, &request).await;
-        let mut joined = world.join(Http1, gateway, &request).await;
+        let (reader, mut call) = begin(&world, Http2, &request).await;
+        let mut joined = world.join(Http2, gateway, &request).await;
         drop(reader);
-        let (_, twin) = begin(&world, Http1, &world.request("chat")).await;
+        let (_, twin) = begin(&world, Http2, &world.request("chat")).await;
         twin.until_cancelled().await;
         call.send(TWO).await;
         joined.reads([ONE, TWO].concat()).await;
