@@ -98,10 +98,13 @@ impl Envelope {
         }
         match *flags {
             UNCOMPRESSED => Some(body.slice(PREFIX_BYTES..)),
-            COMPRESSED => match coding_in(&request.headers, self.encoding_header)? {
-                _ if message.is_empty() => Some(Bytes::new()),
-                coding => decode(coding, message, limit).map(Bytes::from),
-            },
+            COMPRESSED => {
+                let coding = coding_in(&request.headers, self.encoding_header)?;
+                match message.is_empty() {
+                    true => Some(Bytes::new()),
+                    false => decode(coding, message, limit).map(Bytes::from),
+                }
+            }
             _ => None,
         }
     }

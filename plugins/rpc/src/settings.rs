@@ -144,15 +144,17 @@ fn read_calls(
         if name.contains('*') && name != OTHERS {
             config.problem(&at, "must be an exact name, or \"*\" alone for all other names");
         }
-        match value {
-            Value::Bool(false) => calls.push((name, None)),
-            value if value.is_object() => match read_sources(&value, dialect) {
+        if value.as_bool() == Some(false) {
+            calls.push((name, None));
+        } else if value.is_object() {
+            match read_sources(&value, dialect) {
                 Ok(sources) => calls.push((name, Some(sources))),
                 Err(problems) => problems.iter().for_each(|problem| {
                     config.problem(&format!("{at}{}", problem.at), &problem.message);
                 }),
-            },
-            _ => config.problem(&at, "must be a table that says where the key is, or false"),
+            }
+        } else {
+            config.problem(&at, "must be a table that says where the key is, or false");
         }
     }
     calls

@@ -13,7 +13,8 @@ async fn an_answer_without_a_readable_status_is_unknown() {
     let world = LiveWorld::start(StoreKind::Embedded, &[LiveWorld::http2_route("pay")]).await;
     let success = [("grpc-status", "0")];
     let bomb = gzip(&[b"grpc-status: 8\r\nx: ".to_vec(), vec![b'a'; 4 << 20]].concat());
-    let cases: Vec<(Protocol, Vec<u8>, &[(&str, &str)])> = vec![
+    type Trailers<'a> = &'a [(&'a str, &'a str)];
+    let cases: Vec<(Protocol, Vec<u8>, Trailers<'_>)> = vec![
         (Grpc, Grpc.message(b"whole")[..7].to_vec(), &success),
         (Grpc, vec![0, 0], &success),
         (Grpc, vec![0, 0xff, 0xff, 0xff, 0xff, 1], &success),

@@ -48,7 +48,7 @@ fn every_example_has_the_latest_edition() {
 #[test]
 fn the_policies_of_the_protocol_guides_can_be_copied() {
     for page in ["streams", "grpc", "mcp"] {
-        let text = read_file(&format!("docs/guide/{page}.md"));
+        let text = read_file(format!("docs/guide/{page}.md"));
         let policy = text.split("```toml\n").nth(1).and_then(|rest| rest.split("```").next());
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("policy.toml");
