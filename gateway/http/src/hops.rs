@@ -77,6 +77,11 @@ pub fn rewrite_forwarding(parts: &mut Parts, peer: &Peer, trusted: &[IpNet]) {
     parts.headers.append(header::VIA, HeaderValue::from_static(via));
 }
 
+/// Whether the request asks the upstream to run another method.
+pub fn overrides_method(headers: &HeaderMap) -> bool {
+    METHOD_OVERRIDES.iter().any(|name| headers.contains_key(*name))
+}
+
 /// The scheme that the client used. Call it after [`rewrite_forwarding`].
 pub fn scheme_of(headers: &HeaderMap) -> &'static str {
     headers.get(PROTO).and_then(|proto| scheme(proto.to_str().ok()?)).unwrap_or("http")

@@ -172,11 +172,29 @@ impl HostState {
 
     /// The request, if the guest may read its body; otherwise the error for the guest.
     fn body(&mut self) -> Result<Result<&Request, BodyError>, Abort> {
+        self.body_if(|_| true)
+    }
+
+    /// As [`Self::body`], for the fields of a form. With a media type other than `form-data` and
+    /// `x-www-form-urlencoded`, there are none whatever the body is.
+    fn form_body(&mut self) -> Result<Result<&Request, BodyError>, Abort> {
+        let is_form = |media: &str| media.to_ascii_lowercase().contains("form-");
+        self.body_if(|request| request.content_type().is_some_and(is_form))
+    }
+
+    /// `matters` says whether the result of the guest's call depends on the body.
+    fn body_if(
+        &mut self,
+        matters: impl FnOnce(&Request) -> bool,
+    ) -> Result<Result<&Request, BodyError>, Abort> {
         if !self.needs.body && self.request.is_some() {
             self.add_warning(Warning::BodyNotDeclared);
         }
         let declared = self.needs.body;
         let request = self.request()?;
+        if declared && matters(request) {
+            request.cache.was_read.store(true, std::sync::atomic::Ordering::Relaxed);
+        }
         Ok(match request.cache.content {
             _ if !declared => Err(BodyError::NotBuffered),
             Content::Body | Content::Message => Ok(request),
@@ -354,7 +372,7 @@ impl body::Host for HostState {
     }
 
     fn form_names(&mut self) -> wasmtime::Result<Result<Vec<String>, BodyError>> {
-        Ok(self.body()?.and_then(|request| {
+        Ok(self.form_body()?.and_then(|request| {
             let fields = request.form().ok_or(BodyError::NotForm)?;
             let names: BTreeSet<&str> = fields.iter().map(|field| field.name.as_str()).collect();
             bounded(names.into_iter().map(String::from).collect())
@@ -362,7 +380,7 @@ impl body::Host for HostState {
     }
 
     fn form_field(&mut self, name: String) -> wasmtime::Result<Result<Vec<Vec<u8>>, BodyError>> {
-        Ok(self.body()?.and_then(|request| {
+        Ok(self.form_body()?.and_then(|request| {
             let fields = request.form().ok_or(BodyError::NotForm)?;
             let named = fields.iter().filter(|field| field.name == name);
             bounded(named.map(|field| field.value.clone()).collect())

@@ -1,7 +1,7 @@
 //! The request and the upstream response as plugins and parts see them.
 
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -76,6 +76,8 @@ pub struct BodyCache {
     /// Identifies a request without a trace ID in log lines. Assigned on first use.
     number: OnceLock<u64>,
     pub(crate) content: Content,
+    /// See [`Request::body_was_read`].
+    pub(crate) was_read: AtomicBool,
 }
 
 /// What [`Request::body`] holds (see `view`).
@@ -143,6 +145,12 @@ impl Request {
             trace_id: self.trace_id,
             cache: BodyCache::of(self.cache.content),
         }
+    }
+
+    /// Whether a plugin has asked for something that depends on the body. If none has, their decisions
+    /// hold for every body.
+    pub fn body_was_read(&self) -> bool {
+        self.cache.was_read.load(Ordering::Relaxed)
     }
 
     /// Identifies the request in log lines: its trace ID as in the access log, or else a number.

@@ -23,6 +23,9 @@ pub struct Guard {
     pub plugins: Vec<String>,
     /// What to do when none of them yields a key.
     pub missing_key: MissingKey,
+    /// Whether the route lists its methods. Then it also guards those of
+    /// [`OTHER_SAFE_METHODS`](crate::OTHER_SAFE_METHODS) that it lists.
+    pub lists_methods: bool,
     /// The source of the scope.
     pub scope: ScopeSource,
     /// What must be equal in two requests with the same key.

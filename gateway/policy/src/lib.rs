@@ -10,7 +10,7 @@
 //! | read each field, with its default and limits | `document` |
 //! | check rules between fields, build the runtime types | `validate` |
 //! | the runtime types | `policy`, `guard`, `upstream`, `settings`, … |
-//! | find the route of a request | `matcher` |
+//! | find the route of a request | `resolve`, `matcher` |
 //!
 //! **To add a setting**, follow the steps at the top of `document.rs`.
 
@@ -22,6 +22,7 @@ mod deprecated;
 mod document;
 mod edition;
 mod exceptions;
+mod foreign_pattern;
 mod guard;
 pub mod headers;
 mod host;
@@ -37,7 +38,9 @@ pub mod policy;
 pub mod probe;
 mod problem_form;
 mod quick;
+mod readings;
 mod recording;
+mod resolve;
 mod route_index;
 mod rpc_status;
 pub mod settings;
@@ -64,7 +67,8 @@ pub use exceptions::Exception;
 pub use headers::{HeaderPattern, REPLAY_DROP_DEFAULT, ReplayDrop};
 pub use load::{LoadedConfig, Source, load, load_policy_set};
 pub use matcher::{PathPattern, RouteMatch, Segment, method_is_ambiguous};
-pub use path::{PathError, canonical};
+pub use method::OTHER_SAFE_METHODS;
+pub use path::{AmbiguousPaths, PathError, canonical};
 pub use policy::{
     BUILTINS, Component, FingerprintMode, FingerprintRule, FormerComponent, FormerVersion, Guard,
     InFlight, JsonPointer, KeyRule, MatchedRoute, MissingKey, Mode, OldKeys, OldRuleUse,
@@ -77,6 +81,7 @@ pub use probe::{
 pub use problem_form::{ProblemForm, ProblemPart, ProblemTemplate};
 pub use quick::{Quick, quick, quick_with_edition};
 pub use recording::{Confidential, Recordable, Recording};
+pub use resolve::{PathRefusal, ResolvedPath};
 pub use route_index::RouteIndex;
 pub use rpc_status::RpcStatus;
 pub use settings::{AccessLogFormat, PluginCache, ProblemSettings, Sealing, Settings, StoreUrl};

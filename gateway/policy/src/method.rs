@@ -9,6 +9,10 @@ use crate::headers::is_token_byte;
 /// The safe methods of RFC 9110. They are never reserved.
 pub const SAFE_METHODS: &[&str] = &["GET", "HEAD", "OPTIONS", "TRACE"];
 
+/// The other methods that IANA registers as safe. They are reserved only with a key that the client
+/// sent, or on a route that lists them.
+pub const OTHER_SAFE_METHODS: &[&str] = &["PRI", "PROPFIND", "QUERY", "REPORT", "SEARCH"];
+
 /// A method name in upper case.
 #[derive(Clone, Debug)]
 pub(crate) struct Method(pub(crate) String);

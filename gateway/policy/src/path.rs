@@ -1,14 +1,33 @@
-//! The canonical form of a request path, which is matched, fingerprinted and forwarded.
+//! The canonical form of a request path, which is matched and fingerprinted.
 //!
 //! An operation could run twice if two spellings of its path got different keys, or if one spelling
 //! bypassed a guarded route. So each character has one encoding. Characters that RFC 3986, section
 //! 3.3 allows in a path are unescaped. All others are percent-encoded in upper case. `+` is encoded
 //! too, because some servers read it as a space.
 //!
-//! Paths that servers interpret differently are refused: encoded or doubled slashes, backslashes,
-//! dot segments, path parameters (`;`), double encoding and control bytes.
+//! Paths that servers interpret differently have no canonical form: encoded or doubled slashes,
+//! backslashes, dot segments, path parameters (`;`), double encoding and control bytes.
+//! [`PolicySet::resolve`](crate::PolicySet::resolve) decides which of them are served.
 
 use std::borrow::Cow;
+
+use oncegate_config::scalar::choices;
+
+/// What a route does with a path that has no canonical form.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum AmbiguousPaths {
+    /// Accept it if no reading of it gets past a guard, and its key is not derived.
+    Check,
+    /// The same, but `%2F` is never read as a slash, and each spelling may have its own derived key.
+    Allow,
+    /// Refuse it.
+    Refuse,
+}
+
+choices! {
+    AmbiguousPaths { "check" => Check, "allow" => Allow, "refuse" => Refuse }
+}
 
 /// Why a path is refused. The message goes to the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -99,7 +118,7 @@ fn looks_like_escape(rest: &[u8]) -> bool {
 }
 
 /// Decodes the percent escape at this position.
-fn escape_at(bytes: &[u8], at: usize) -> Option<u8> {
+pub(crate) fn escape_at(bytes: &[u8], at: usize) -> Option<u8> {
     let escape = bytes.get(at..at + 3)?;
     let digit = |byte: u8| char::from(byte).to_digit(16).and_then(|d| u8::try_from(d).ok());
     match escape {
@@ -109,7 +128,7 @@ fn escape_at(bytes: &[u8], at: usize) -> Option<u8> {
 }
 
 /// The characters that RFC 3986, section 3.3 allows in a segment, except `;` and `+`.
-fn is_unescaped(byte: u8) -> bool {
+pub(crate) fn is_unescaped(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"-._~:@!$&'()*,=".contains(&byte)
 }
 

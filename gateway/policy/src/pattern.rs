@@ -6,7 +6,7 @@ use oncegate_config::form::Form;
 use oncegate_config::reader::{Node, Read};
 use oncegate_config::scalar::parsed;
 
-use crate::path;
+use crate::{foreign_pattern, path};
 
 /// The maximum number of segments. It limits the recursion depth of the matcher.
 pub const SEGMENTS_MAX: usize = 64;
@@ -174,6 +174,15 @@ impl fmt::Display for PathPattern {
     }
 }
 
+/// The pattern that the author of `text` probably meant, if `text` has the syntax of another router.
+pub(crate) fn proposal(text: &str) -> Option<PathPattern> {
+    // Checked first, because a translation compares the names of all segments.
+    if text.split('/').count() > 2 * SEGMENTS_MAX {
+        return None;
+    }
+    PathPattern::parse(&foreign_pattern::translate(text)?).ok()
+}
+
 fn parse_segment(text: &str) -> Result<Segment, String> {
     if !text.contains(['{', '}', '*']) {
         return Ok(Segment::Literal(text.to_owned()));
@@ -201,7 +210,15 @@ fn parse_segment(text: &str) -> Result<Segment, String> {
 
 impl Read for PathPattern {
     fn read(node: &Node<'_>) -> Option<Self> {
-        parsed(node, "a path such as \"/v1/payments\"", PathPattern::parse)
+        parsed(node, "a path such as \"/v1/payments\"", |text| {
+            PathPattern::parse(text).map_err(|rule| match proposal(text) {
+                Some(ours) if text.contains('<') => {
+                    format!("must have its parameters in braces. Did you mean `{ours}`?")
+                }
+                Some(ours) => format!("{rule}. Did you mean `{ours}`?"),
+                None => rule,
+            })
+        })
     }
 
     fn form() -> Form {

@@ -21,6 +21,7 @@ pub use crate::key_rule::{
 };
 use crate::matcher::{Matcher, RouteMatch};
 pub use crate::method::SAFE_METHODS;
+use crate::path::AmbiguousPaths;
 pub use crate::plugin::{BUILTINS, Component, FormerComponent, FormerVersion, PluginSpec};
 use crate::problem_form::ProblemForm;
 use crate::upstream::Upstream;
@@ -53,8 +54,9 @@ pub struct PolicySet {
 impl PolicySet {
     /// Returns the most specific route for a request.
     ///
-    /// `path` must be [`canonical`](crate::path::canonical). `host` is the authority of the
-    /// request. [`crate::matcher`] has the rules of precedence.
+    /// `path` must be [`canonical`](crate::path::canonical); [`PolicySet::resolve`] takes a client's
+    /// path. `host` is the authority of the request.
+    /// [`crate::matcher`] has the rules of precedence.
     pub fn route(&self, host: &str, method: &str, path: &str) -> Option<MatchedRoute<'_>> {
         let index = self.matcher.find(host, method, path)?;
         let route = self.routes.get(index)?;
@@ -110,6 +112,8 @@ pub struct Route {
     pub problem_form: Option<ProblemForm>,
     /// The published contract that refusals and headers follow.
     pub contract: Option<Contract>,
+    /// What it does with a path that servers read differently.
+    pub ambiguous_paths: AmbiguousPaths,
 }
 
 impl Route {

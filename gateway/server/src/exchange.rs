@@ -43,6 +43,7 @@ mod simulation;
 mod stage;
 mod stored_answer;
 mod stream;
+mod target;
 mod telemetry;
 mod untrusted_proxy;
 
@@ -61,15 +62,16 @@ use self::contract::ContractRequest;
 use self::cors::CorsRequest;
 use self::forward::Forwarded;
 pub(crate) use self::identity::{
-    Compat, Derivation, DerivationSettings, NoKey, PluginCall, PluginOutput, derivation_of,
-    fingerprint_parts, retention_of, run_plugins,
+    Compat, Derivation, DerivationSettings, NoKey, PluginCall, PluginOutput, SAFE_METHOD,
+    derivation_of, fingerprint_parts, retention_of, run_plugins,
 };
 pub(crate) use self::lookup::identities_for_key;
 use self::present::RpcRequest;
 use self::reply::Reply;
 use self::route::Routing;
-pub(crate) use self::route::{canonicalise, host_name};
+pub(crate) use self::route::host_name;
 use self::stage::{Exit, Keyed, Routed};
+pub(crate) use self::target::{check_derived_key, filed_path, find_route};
 use crate::failpoint::{Step, reached};
 use crate::gateway::Gateway;
 use crate::metrics::TimedStep;
@@ -131,10 +133,6 @@ async fn guarded(routed: Routed) -> Reply {
 async fn prepare(routed: Routed) -> Result<Box<Keyed>, Exit> {
     let telemetry = Arc::clone(&routed.context.telemetry);
     let caller = authenticate::caller(&routed.context, &routed.parts).await?;
-    let Routed { context, parts, params, .. } = &routed;
-    if head::expects_continue(&parts.headers) {
-        Box::pin(derive::precheck(context, parts, params, &caller)).await?;
-    }
     let buffered = telemetry.timed(TimedStep::Body, pin!(body::buffer(routed, caller))).await?;
     reached(Step::BodyRead);
     authenticate::verify_webhook(&buffered).await?;

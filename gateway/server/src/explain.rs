@@ -15,8 +15,9 @@ use oncegate_policy::{FingerprintMode, Guard, Route, ScopeSource};
 use crate::auth::Authenticator;
 use crate::epoch;
 use crate::exchange::{
-    Compat, Derivation, DerivationSettings, NoKey, PluginCall, PluginOutput, canonicalise,
-    derivation_of, fingerprint_parts, host_name, retention_of, run_plugins, view_of,
+    Compat, Derivation, DerivationSettings, NoKey, PluginCall, PluginOutput, SAFE_METHOD,
+    check_derived_key, derivation_of, filed_path, find_route, fingerprint_parts, host_name,
+    retention_of, run_plugins, view_of,
 };
 use crate::fingerprint::{LargeValues, fingerprint_of};
 use crate::generation::Generation;
@@ -79,16 +80,20 @@ pub async fn explain(
     if parts.uri.authority().is_some_and(|authority| authority.as_str().contains('@')) {
         return Err("the target: must have no user or password".to_owned());
     }
-    canonicalise(&mut parts).map_err(|problem| problem.message())?;
+    let host = host_name(&parts).unwrap_or_default();
+    let found = find_route(&generation.policy, &host, &mut parts);
+    let found = found.map_err(|problem| problem.message())?;
+    let mut request = format!("{} {}", parts.method, parts.uri);
+    if filed_path(&parts) != parts.uri.path() {
+        request.push_str(&format!(" (matched as {})", filed_path(&parts)));
+    }
     let mut explanation = Explanation {
-        request: format!("{} {}", parts.method, parts.uri),
+        request,
         route: None,
         epochs: Vec::new(),
         plugins: Vec::new(),
         ending: KeyResult::Untracked("no route matches: 404".to_owned()),
     };
-    let host = host_name(&parts).unwrap_or_default();
-    let found = generation.policy.route(&host, parts.method.as_str(), parts.uri.path());
     let Some(matched) = found else { return Ok(explanation) };
     let route = Arc::clone(matched.route);
     explanation.epochs = epochs(generation, &route);
@@ -131,12 +136,16 @@ pub async fn explain(
             .await;
     explanation.ending = match output {
         Ok(output) => {
+            if output.is_derived() {
+                check_derived_key(&parts).map_err(|problem| problem.message())?;
+            }
             let by = explanation.plugins.last().map(|(name, _)| name.clone()).unwrap_or_default();
             track(generation, &route, guard, by, &output)
         }
         Err(NoKey::Unprotected("missing-key")) => {
             untracked("no plugin found a key; missing_key = forward")
         }
+        Err(NoKey::Unprotected(SAFE_METHOD)) => untracked("a safe method: passed through"),
         Err(NoKey::Unprotected(why)) => {
             KeyResult::Untracked(format!("forwarded without protection: {why}"))
         }

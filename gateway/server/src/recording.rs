@@ -140,6 +140,10 @@ impl Recordings {
         Some(CaptureQueue { recorder, receiver })
     }
 
+    pub(crate) fn is_running(&self) -> bool {
+        self.is_taken.load(Ordering::Relaxed)
+    }
+
     /// Ends the recording. Returns the number of dropped requests.
     pub(crate) fn end(&self) -> u64 {
         let ended = self.current.swap(None);

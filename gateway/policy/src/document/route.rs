@@ -20,6 +20,7 @@ use crate::headers::{Header, HeaderPattern};
 use crate::host::Host;
 use crate::json::JsonPointer;
 use crate::method::Method;
+use crate::path::AmbiguousPaths;
 use crate::pattern::PathPattern;
 use crate::problem_form::ProblemForm;
 use crate::settle::StatusEntry;
@@ -37,6 +38,13 @@ table! {
         "match" => matching: MatchDocument {
             required "";
             example { "methods": ["POST"], "path": "/v1/payments" };
+        },
+        /// Paths with `%2F`, `//`, `;`, `\` or double encoding. `"check"` accepts them if no server could
+        /// read them as another guarded route, and the key is not derived. `"allow"` also accepts derived
+        /// keys, and says that the upstream never reads `%2F` as a slash.
+        "ambiguous_paths" => ambiguous_paths: AmbiguousPaths {
+            default "check";
+            see "[Spelling](routing.md#spelling)";
         },
         /// The name of the upstream that gets them.
         "upstream" => upstream: String {
@@ -67,7 +75,10 @@ table! {
             example ["client-key"];
         },
         /// What becomes of a request without a key: refused, or forwarded unprotected and counted.
-        "missing_key" => missing_key: MissingKey { default "reject"; },
+        "missing_key" => missing_key: MissingKey {
+            default "reject";
+            see "[Requests without a key](routing.md#requests-without-a-key)";
+        },
         /// Whose keys they are: those of an authenticated caller, of a header's value, or shared by all
         /// clients.
         "scope" => scope: ScopeField {

@@ -37,6 +37,8 @@ pub(super) fn guard(
     let guard = Guard {
         plugins: references.plugins(document.key.items(), report),
         missing_key: document.missing_key.value,
+        // Set by the caller, which has the matcher.
+        lists_methods: false,
         // Set below, so that an invalid scope does not hide other errors.
         scope: ScopeSource::Shared,
         fingerprint: fingerprint(document.fingerprint.value, report),

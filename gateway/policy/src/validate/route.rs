@@ -20,12 +20,22 @@ use crate::document::route::{MatchDocument, RouteDocument};
 use crate::guard::Guard;
 use crate::matcher::RouteMatch;
 use crate::method::{Method, SAFE_METHODS};
+use crate::path::AmbiguousPaths;
+use crate::pattern::proposal;
 use crate::policy::Route;
 use crate::upstream::Upstream;
 
 /// The fields that a route may have without a guard.
-const UNGUARDED_KEYS: &[&str] =
-    &["operation", "match", "upstream", "upstream_timeout", "problem_form", "contract", "key"];
+const UNGUARDED_KEYS: &[&str] = &[
+    "operation",
+    "match",
+    "ambiguous_paths",
+    "upstream",
+    "upstream_timeout",
+    "problem_form",
+    "contract",
+    "key",
+];
 
 pub(super) fn check(
     document: At<RouteDocument>,
@@ -44,14 +54,16 @@ pub(super) fn check(
     let checked = contract::check(&document, references, report);
     let (contract, preset_form) = checked.map(|checked| (checked.contract, checked.form)).unzip();
     let problem_form = take(&mut document.problem_form).value().or(preset_form.flatten());
+    let ambiguous_paths = document.ambiguous_paths.value;
     let overlap = take(&mut document.overlap);
     let mut guard = guarded.then(|| guard(document, &place, upstream_timeout, references, report));
     if let (Some(Some(guard)), Some(operation)) = (&mut guard, &operation) {
         guard.overlap = overlap::check(overlap, &operation.value, guard, references, report);
+        guard.lists_methods = matcher.as_ref().is_some_and(|at| !at.value.methods.is_empty());
         verify::check_route(guard, &place, references, report);
     }
     let route = build(&operation, &matcher, upstream, upstream_timeout, guard);
-    let route = route.map(|route| Route { problem_form, contract, ..route });
+    let route = route.map(|route| Route { problem_form, contract, ambiguous_paths, ..route });
     CheckedRoute { place, operation, guarded, matcher, route }
 }
 
@@ -73,6 +85,7 @@ fn build(
         },
         problem_form: None,
         contract: None,
+        ambiguous_paths: AmbiguousPaths::Check,
     })
 }
 
@@ -102,7 +115,15 @@ fn is_guarded(document: &RouteDocument, place: &Place, report: &Report) -> bool 
 /// Returns `None` if any part is invalid, because a partial matcher could cause false clashes.
 fn matcher(matching: At<MatchDocument>, guarded: bool, report: &Report) -> Option<At<RouteMatch>> {
     let At { value: document, place } = matching;
-    let path = document.path.value();
+    let path = document.path.given().map(|At { value: path, place }| {
+        if let Some(ours) = proposal(path.as_str()) {
+            let note = format!(
+                "matches only the literal text `{path}`, which looks like a pattern of another router. Did you mean `{ours}`?"
+            );
+            report.warn(&place, note);
+        }
+        path
+    });
     let methods = methods(document.methods, guarded, report);
     let host = match document.host {
         Field::Absent => None,

@@ -10,5 +10,6 @@ mod quick;
 mod reference;
 mod routes;
 mod settings;
+mod spellings;
 mod support;
 mod warnings;

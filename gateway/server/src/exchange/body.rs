@@ -1,18 +1,29 @@
-//! Step 2: read the whole body, up to the route's limit, before anything is reserved.
+//! Step 2: read the whole body, up to the route's limit, before anything is reserved. A request
+//! whose head shows that it is forwarded without a key leaves here as a stream.
 
 mod call;
+mod early;
 mod reader;
+mod view;
 
-use bytes::Bytes;
+use std::time::Duration;
+
 use http::request::Parts;
-use oncegate_http::headers::host_of;
-use oncegate_http::hops::scheme_of;
-use oncegate_plugin_host as plugin_host;
+use tokio::time::timeout;
 
+use self::early::Unfinished;
 pub(super) use self::reader::{BodyReader, Stop, prepend};
+use self::view::headless_view_of;
+pub(crate) use self::view::view_of;
 use super::authenticate::Caller;
 use super::context::Context;
+use super::head::expects_continue;
 use super::stage::{Buffered, Exit, Routed, Unguarded};
+use crate::problem::Problem;
+
+/// A body that ends within this size and time is read before the plugins run, so they run only once.
+const SHORT_BODY_BYTES: usize = 64 << 10;
+const SHORT_BODY_TIME: Duration = Duration::from_millis(100);
 
 /// Reads the body. Above the limit the answer is 413, with or without `Content-Length`.
 pub(crate) async fn buffer(routed: Routed, caller: Caller) -> Result<Buffered, Exit> {
@@ -35,7 +46,7 @@ pub(crate) async fn buffer(routed: Routed, caller: Caller) -> Result<Buffered, E
     Ok(Buffered { view, context, parts, former, capture })
 }
 
-/// Reads to the end of the body.
+/// Reads to the end of the body, unless the request is refused or forwarded without it.
 pub(super) async fn read(
     context: &Context,
     parts: &Parts,
@@ -43,69 +54,38 @@ pub(super) async fn read(
     caller: &Caller,
     reader: &mut BodyReader,
 ) -> Result<(), Stop> {
-    if let Some(envelope) = context.protocol().envelope() {
-        let operation = context.operation().as_str();
-        let view_with =
-            |body| view_of(operation, parts, params.to_vec(), caller.principal.clone(), body);
-        return Box::pin(call::read(context, envelope, reader, view_with)).await;
+    let request = Unfinished { context, parts, params, caller };
+    if expects_continue(&parts.headers) && !request.needs_body() {
+        Box::pin(request.refuse_by_head()).await?;
     }
-    while !reader.advance().await? {}
+    let may_pass = request.may_pass();
+    let has_ended = match context.protocol().envelope() {
+        Some(envelope) => Box::pin(call::read(&request, envelope, reader)).await.map(|()| true),
+        None if may_pass => read_if_short(context, reader).await.map_err(Stop::from),
+        None => Ok(false),
+    };
+    let is_over_limit =
+        matches!(has_ended, Err(Stop::Refused(Problem::BodyTooLarge(_) | Problem::Overloaded)));
+    if may_pass && (is_over_limit || matches!(has_ended, Ok(false))) {
+        Box::pin(request.pass_by_head()).await?;
+    }
+    if !has_ended? {
+        while !reader.advance().await? {}
+    }
     Ok(())
 }
 
-/// The request as plugins see it.
-pub(crate) fn view_of(
-    route: &str,
-    parts: &Parts,
-    params: Vec<(String, String)>,
-    principal: Option<String>,
-    body: Bytes,
-) -> plugin_host::Request {
-    let headers = parts.headers.clone();
-    plugin_host::Request { headers, ..headless_view_of(route, parts, params, principal, body) }
-}
-
-/// As [`view_of`], without the headers.
-fn headless_view_of(
-    route: &str,
-    parts: &Parts,
-    params: Vec<(String, String)>,
-    principal: Option<String>,
-    body: Bytes,
-) -> plugin_host::Request {
-    let authority = host_of(parts)
-        .and_then(|host| host.to_str().map(str::to_ascii_lowercase).ok())
-        .unwrap_or_default();
-    plugin_host::Request {
-        method: parts.method.as_str().to_owned(),
-        route: route.to_owned(),
-        scheme: scheme_of(&parts.headers).to_owned(),
-        authority,
-        path: parts.uri.path().to_owned(),
-        path_params: params,
-        query: parts.uri.query().map(str::to_owned),
-        principal,
-        body,
-        ..plugin_host::Request::default()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use http::Request;
-    use oncegate_http::{Peer, hops};
-
-    use super::*;
-
-    #[test]
-    fn a_plugin_sees_the_scheme_of_the_client() {
-        let address = "203.0.113.7:50000".parse().expect("an address");
-        for (tls, expected) in [(true, "https"), (false, "http")] {
-            let request = Request::post("/").header("host", "api.example").body(());
-            let (mut parts, ()) = request.expect("a request").into_parts();
-            hops::rewrite_forwarding(&mut parts, &Peer { tls, ..Peer::at(address) }, &[]);
-            let view = view_of("pay", &parts, Vec::new(), None, Bytes::new());
-            assert_eq!(view.scheme, expected);
+/// Reads the start of the body, and returns whether that was all of it.
+async fn read_if_short(context: &Context, reader: &mut BodyReader) -> Result<bool, Problem> {
+    // A recording needs the body, so only the route's limit applies while one runs.
+    let is_recording = context.gateway.recordings.is_running();
+    let reading = async {
+        while is_recording || reader.bytes().len() <= SHORT_BODY_BYTES {
+            if reader.advance().await? {
+                return Ok(true);
+            }
         }
-    }
+        Ok(false)
+    };
+    timeout(SHORT_BODY_TIME, reading).await.unwrap_or(Ok(false))
 }

@@ -17,7 +17,8 @@ use oncegate_http::{Peer, hops};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::reply::Reply;
-use super::route::{canonicalise, host_name};
+use super::route::host_name;
+use super::target::find_route;
 use crate::cors_cache::CorsGrant;
 use crate::gateway::Gateway;
 use crate::headers::{self, add_to_list};
@@ -129,13 +130,12 @@ impl CorsRequest {
     /// answer.
     async fn preflight(&self, gateway: &Gateway, deadline: Instant) -> Option<Option<CorsGrant>> {
         let mut parts = self.preflight.clone();
-        canonicalise(&mut parts).ok()?;
         if let Some(peer) = parts.extensions.get::<Arc<Peer>>().cloned() {
             hops::rewrite_forwarding(&mut parts, &peer, &gateway.trusted_proxies);
         }
         let generation = gateway.generation.load_full();
         let host = host_name(&parts)?;
-        let found = generation.policy.route(&host, parts.method.as_str(), parts.uri.path())?;
+        let found = find_route(&generation.policy, &host, &mut parts).ok()??;
         let (upstream, nothing) = (&found.route.upstream, Bytes::new());
         let timeout = pin!(sleep_until(deadline));
         let sent = gateway.upstream.send_buffered(upstream, &parts, &nothing, timeout, None).await;

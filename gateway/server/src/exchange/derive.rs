@@ -1,13 +1,11 @@
 //! Step 3: find the request's key, scope and fingerprint.
 
-mod precheck;
-
-pub(super) use self::precheck::precheck;
 use super::context::Context;
 use super::contract::check_repeatable;
 use super::identity::NoKey;
 use super::lookup::{self, PlannedRecord};
 use super::stage::{Buffered, Exit, Keyed};
+use super::target::check_derived_key;
 use crate::metrics::KeyMisuse;
 
 /// Makes the look-up plan, or ends the request if it has no key.
@@ -18,6 +16,9 @@ pub(crate) async fn derive(buffered: Buffered) -> Result<Box<Keyed>, Exit> {
     }
     match lookup::plan(buffered.lookup_input()).await {
         Ok(plan) => {
+            if plan.is_derived {
+                check_derived_key(&buffered.parts).map_err(|problem| context.problem(&problem))?;
+            }
             context.telemetry.set_identity(plan.primary.identity);
             if let Some(capture) = &buffered.capture {
                 capture.set_key(&plan.key);

@@ -8,6 +8,7 @@ mod credential;
 mod derivation;
 mod fingerprint_parts;
 mod plugins;
+mod reads;
 mod scope;
 #[cfg(test)]
 mod tests;
@@ -20,4 +21,5 @@ pub(crate) use self::derivation::{
 pub(crate) use self::fingerprint_parts::fingerprint_parts;
 pub(super) use self::plugins::run_plugins_and_record;
 pub(crate) use self::plugins::{NoKey, PluginCall, run_plugins};
+pub(crate) use self::reads::{SAFE_METHOD, is_read};
 pub(super) use self::scope::scope_of;

@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep};
 use self::idle::{Activity, ActivityBody};
 use super::context::Context;
 use super::forward::{offer_trailers, send, strip_hop_headers};
+use super::identity::SAFE_METHOD;
 use super::reply::Reply;
 use super::stage::{Buffered, Unguarded};
 use crate::headers;
@@ -29,8 +30,13 @@ use crate::traces::UpstreamSpan;
 const LOG_EVERY: Duration = Duration::from_secs(1);
 
 /// Streams a request and its response without buffering. The store is not used.
-pub(crate) async fn through(unguarded: Unguarded) -> Reply {
-    let Unguarded { context, mut parts, body } = unguarded;
+pub(crate) fn through(unguarded: Unguarded) -> impl Future<Output = Reply> {
+    stream(unguarded, upstream_error)
+}
+
+/// `failed` makes the reply if the upstream does not answer.
+async fn stream(request: Unguarded, failed: fn(&Context, CallError) -> Reply) -> Reply {
+    let Unguarded { context, mut parts, body } = request;
     context.gateway.metrics.passed(&context.route, &parts);
     let upstream = &context.route.upstream;
     let websocket = tunnel::requested(&mut parts, upstream.protocol);
@@ -52,7 +58,7 @@ pub(crate) async fn through(unguarded: Unguarded) -> Reply {
     UpstreamSpan::end(traced, &sent);
     let response = match sent {
         Ok(response) => response,
-        Err(error) => return upstream_error(&context, error),
+        Err(error) => return failed(&context, error),
     };
     let response = match (response.status().is_informational(), websocket) {
         (false, _) => Some(streamed(response, activity, upstream.idle_timeout)),
@@ -64,7 +70,7 @@ pub(crate) async fn through(unguarded: Unguarded) -> Reply {
     };
     match response {
         Some(response) => Reply::plain(Outcome::Passed, response),
-        None => upstream_error(&context, CallError::switched()),
+        None => failed(&context, CallError::switched()),
     }
 }
 
@@ -101,6 +107,10 @@ fn upstream_error(context: &Context, error: CallError) -> Reply {
 pub(crate) async fn unprotected(mut buffered: Buffered, why: &'static str) -> Reply {
     buffered.take_headers();
     let context = buffered.context.clone();
+    if why == SAFE_METHOD {
+        let body = Body::from(buffered.body().clone());
+        return through(Unguarded { context, parts: buffered.parts, body }).await;
+    }
     report_unprotected(&context, why);
     let mut parts = buffered.parts.clone();
     strip_hop_headers(&mut parts, context.key_header());
@@ -116,23 +126,33 @@ pub(crate) async fn unprotected(mut buffered: Buffered, why: &'static str) -> Re
             headers::strip_gateway_only(response.headers_mut());
             Reply { reason: Some(why), ..Reply::guarded(Outcome::Unprotected, response) }
         }
-        Err(CallError::NeverSent(why, cause)) => {
-            tracing::warn!(operation = %context.operation(), cause, "upstream unreachable; nothing was sent");
-            context.problem(&Problem::UpstreamUnreachable(why)).with_outcome(Outcome::Unprotected)
-        }
-        Err(error @ (CallError::Ambiguous(..) | CallError::LeaseRanOut)) => {
-            context.problem(&problem_for(&upstream.name, error)).with_outcome(Outcome::Unprotected)
-        }
+        Err(error) => unprotected_error(&context, error),
     }
+}
+
+fn unprotected_error(context: &Context, error: CallError) -> Reply {
+    let problem = match error {
+        CallError::NeverSent(why, cause) => {
+            tracing::warn!(operation = %context.operation(), cause, "upstream unreachable; nothing was sent");
+            Problem::UpstreamUnreachable(why)
+        }
+        CallError::Ambiguous(..) | CallError::LeaseRanOut => {
+            problem_for(&context.route.upstream.name, error)
+        }
+    };
+    context.problem(&problem).with_outcome(Outcome::Unprotected)
 }
 
 /// As [`unprotected`], for a request whose body is still arriving.
 pub(crate) async fn unprotected_stream(mut request: Unguarded, why: &'static str) -> Reply {
+    if why == SAFE_METHOD {
+        return through(request).await;
+    }
     report_unprotected(&request.context, why);
     if request.context.key_header().is_none() {
         headers::strip_keys(&mut request.parts.headers);
     }
-    let mut reply = through(request).await;
+    let mut reply = stream(request, unprotected_error).await;
     if !reply.is_own {
         headers::strip_gateway_only(reply.response.headers_mut());
         reply.reason = Some(why);

@@ -1,6 +1,5 @@
-//! Property test: for every percent-encoding of a path, the same path is matched, keyed and
-//! forwarded. An upstream that decodes it never sees an operation twice, or a guarded one without
-//! its key.
+//! Property test: for every percent-encoding of a path, the same path is matched and keyed.
+//! An upstream that decodes it never sees an operation twice, or a guarded one without its key.
 
 use std::sync::{Arc, Mutex, PoisonError};
 

@@ -1,12 +1,11 @@
 //! Step 1: find the request's route in the current policy generation.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 
 use axum::body::Body;
-use http::{Request, Uri, header};
+use http::{Request, header};
 use oncegate_http::{Interim, Peer, hops};
-use oncegate_policy::{Mode, path};
+use oncegate_policy::Mode;
 
 use super::context::Context;
 use super::contract::ContractRequest;
@@ -14,7 +13,7 @@ use super::protocol::Protocol;
 use super::reply::Reply;
 use super::stage::{Routed, Unguarded};
 use super::telemetry::Telemetry;
-use super::{head, untrusted_proxy};
+use super::{head, target, untrusted_proxy};
 use crate::gateway::Gateway;
 use crate::headers;
 use crate::problem::Problem;
@@ -41,12 +40,8 @@ pub(super) fn route(
 ) -> Routing {
     let (mut parts, body) = request.into_parts();
     headers::strip_gateway_only(&mut parts.headers);
-    let checked = head::check(&parts).and_then(|authority| {
-        canonicalise(&mut parts)?;
-        Ok(authority.map(|authority| authority.host().to_ascii_lowercase()))
-    });
-    let host = match checked {
-        Ok(host) => host,
+    let host = match head::check(&parts) {
+        Ok(authority) => authority.map(|authority| authority.host().to_ascii_lowercase()),
         Err(problem) => {
             return Routing::Refused(Reply::problem(&gateway, None, None, &problem));
         }
@@ -56,12 +51,10 @@ pub(super) fn route(
         hops::rewrite_forwarding(&mut parts, &peer, &gateway.trusted_proxies);
     }
     let generation = gateway.generation.load_full();
-    let found = generation
-        .policy
-        .route(host.as_deref().unwrap_or(""), parts.method.as_str(), parts.uri.path())
-        .map(|matched| (Arc::clone(matched.route), matched.params));
-    let Some((route, params)) = found else {
-        return Routing::Refused(Reply::problem(&gateway, None, None, &Problem::NoRoute));
+    let found = target::find_route(&generation.policy, host.as_deref().unwrap_or(""), &mut parts);
+    let (route, params) = match found.and_then(|matched| matched.ok_or(Problem::NoRoute)) {
+        Ok(matched) => (Arc::clone(matched.route), matched.params),
+        Err(problem) => return Routing::Refused(Reply::problem(&gateway, None, None, &problem)),
     };
     telemetry.set_route(&route, gateway.metrics.operation(route.operation.as_str()));
     *contract = ContractRequest::of(&route, &parts);
@@ -84,27 +77,6 @@ pub(super) fn route(
     Routing::Guarded(Routed { context, parts: Box::new(parts), params, body })
 }
 
-/// Normalises the path, so that the same path is matched, fingerprinted and forwarded. Refuses a
-/// path that servers read differently.
-pub(crate) fn canonicalise(parts: &mut http::request::Parts) -> Result<(), Problem> {
-    let refuse = |rule: &dyn std::fmt::Display| {
-        Problem::BadRequest(format!("The target is refused: {rule}."))
-    };
-    let path = match path::canonical(parts.uri.path()) {
-        Ok(Cow::Borrowed(_)) => return Ok(()),
-        Ok(Cow::Owned(path)) => path,
-        Err(error) => return Err(refuse(&error)),
-    };
-    let target = match parts.uri.query() {
-        Some(query) => format!("{path}?{query}"),
-        None => path,
-    };
-    let mut uri = std::mem::take(&mut parts.uri).into_parts();
-    uri.path_and_query = Some(target.parse().map_err(|error| refuse(&error))?);
-    parts.uri = Uri::from_parts(uri).map_err(|error| refuse(&error))?;
-    Ok(())
-}
-
 /// The request's host, in lower case and without the port.
 pub(crate) fn host_name(parts: &http::request::Parts) -> Option<String> {
     let named = match parts.uri.authority() {
@@ -115,20 +87,4 @@ pub(crate) fn host_name(parts: &http::request::Parts) -> Option<String> {
         }
     };
     Some(named.to_ascii_lowercase())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_path_that_is_too_long_when_it_is_encoded_is_refused() {
-        let status_of = |signs: usize| {
-            let request = Request::post(format!("/{}", "+".repeat(signs))).body(());
-            let (mut parts, ()) = request.expect("a request").into_parts();
-            canonicalise(&mut parts).map_err(|problem| problem.status())
-        };
-        assert_eq!(status_of(21_844), Ok(()));
-        assert_eq!(status_of(21_845), Err(400));
-    }
 }

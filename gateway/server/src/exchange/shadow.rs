@@ -25,6 +25,7 @@ use super::authenticate::Caller;
 use super::body::{BodyReader, Stop};
 use super::context::Context;
 use super::forward::{is_stream, reason_of, send, strip_hop_headers};
+use super::identity::SAFE_METHOD;
 use super::reply::{LateOutcome, Reply};
 use super::reserve::{ReserveOutcome, pass_as_read, reply_for, reserve_all};
 use super::stage::{Buffered, CallOutcome, Called, Exit, Keyed, Routed, Unguarded};
@@ -90,7 +91,10 @@ async fn pass_after_exit(exit: Exit, unguarded: Unguarded) -> Reply {
 }
 
 fn unprotected(why: &'static str) -> LateOutcome {
-    LateOutcome { outcome: Outcome::Unprotected, reason: Some(why) }
+    match why {
+        SAFE_METHOD => LateOutcome { outcome: Outcome::Passed, reason: None },
+        _ => LateOutcome { outcome: Outcome::Unprotected, reason: Some(why) },
+    }
 }
 
 /// Forwards a request from which no key can be derived.

@@ -78,9 +78,11 @@ fn policy(origin: SocketAddr) -> Policy {
     let guarded = Route::guarded("once", "/guarded/{*rest}")
         .without("match")
         .set("match", "{ path = \"/guarded/{*rest}\" }")
+        .set("ambiguous_paths", "\"refuse\"")
         .set("key", "[\"whole\"]");
     let streamed = Route::open("through", &[], "/streamed/{*rest}")
-        .set("match", "{ path = \"/streamed/{*rest}\" }");
+        .set("match", "{ path = \"/streamed/{*rest}\" }")
+        .set("ambiguous_paths", "\"refuse\"");
     Policy::new()
         .upstream("payments", &[&format!("http://{origin}")])
         .fingerprint("whole", &["method", "path", "query", "body"])

@@ -4,40 +4,32 @@
 //! before it ends its body. So the key plugins are asked early, as soon as they have what they need: the
 //! head, or the first message. They would see the same of a call with one message.
 
-use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
-use oncegate_plugin_host as plugin_host;
 use oncegate_policy::ClientStreams;
 use tokio::time::timeout;
 
+use super::early::Unfinished;
 use super::reader::{BodyReader, Stop};
-use crate::exchange::context::Context;
-use crate::exchange::identity::{Compat, NoKey, run_plugins};
 use crate::framing::envelope::{Envelope, EnvelopeScanner};
 use crate::problem::Problem;
 
 /// A client that sends one message ends its body at once. If that takes longer, the client streams.
 const END_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Reads to the end of the body. `view_with` makes the request that plugins see, with a given body.
+/// Reads to the end of the body.
 pub(super) async fn read(
-    context: &Context,
+    request: &Unfinished<'_>,
     envelope: Envelope,
     reader: &mut BodyReader,
-    view_with: impl Fn(Bytes) -> plugin_host::Request,
 ) -> Result<(), Stop> {
-    let guard = context.guard();
+    let guard = request.context.guard();
     let may_stream = envelope.has_client_streams();
     let refuses = may_stream && guard.stream.client_streams == ClientStreams::Refuse;
-    let mut plugins = guard.plugins.iter().filter_map(|name| context.generation.plugin(name));
-    let needs_message = plugins.any(|plugin| plugin.manifest().needs.body);
-    // An old rule may still find a key, and a signature covers the whole body.
-    let mut may_ask_early = may_stream
-        && context.route.old_keys(SystemTime::now).is_none()
-        && context.generation.verifier(guard).is_none();
+    let needs_message = request.needs_body();
+    let mut may_ask_early = may_stream;
     let mut scanner = EnvelopeScanner::new(envelope);
     loop {
         let scanned = reader.bytes().len();
@@ -47,8 +39,8 @@ pub(super) async fn read(
             let ready = (!has_several).then(|| reader.advance().now_or_never()).flatten();
             let Some(has_ended) = ready else {
                 may_ask_early = false;
-                let first = Bytes::copy_from_slice(&reader.bytes()[..first.unwrap_or(0)]);
-                require_key(context, Arc::new(view_with(first))).await?;
+                let first = first.map(|length| Bytes::copy_from_slice(&reader.bytes()[..length]));
+                request.require_key(first).await?;
                 continue;
             };
             has_ended
@@ -72,16 +64,5 @@ pub(super) async fn read(
                 return Err(Problem::BadRequest(rule.to_owned()).into());
             }
         }
-    }
-}
-
-/// Stops the reading unless the call has a key. The plugins run again when the body is whole.
-async fn require_key(context: &Context, view: Arc<plugin_host::Request>) -> Result<(), Stop> {
-    let (generation, guard) = (&context.generation, context.guard());
-    match run_plugins(generation, guard, &guard.plugins, &view, Compat::Current, |_| {}).await {
-        // After a failure it is not known whether there is a key. The second run reports it.
-        Ok(_) | Err(NoKey::Failed(_) | NoKey::Unprotected("plugin-error")) => Ok(()),
-        Err(NoKey::Rejected(problem) | NoKey::Refused(problem)) => Err(problem.into()),
-        Err(NoKey::Unprotected(why)) => Err(Stop::Unprotected(why)),
     }
 }

@@ -1,6 +1,8 @@
 //! Buffers a request body frame by frame, within the route's size limit, the memory budget and the
 //! timeouts.
 
+use std::pin::Pin;
+use std::task::{Context as TaskContext, Poll};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -8,7 +10,7 @@ use bytes::Bytes;
 use futures::{FutureExt, StreamExt};
 use http::header;
 use http_body_util::{BodyExt, BodyStream, StreamBody};
-use hyper::body::{Body as HttpBody, Frame};
+use hyper::body::{Body as HttpBody, Frame, SizeHint};
 use oncegate_http::errors::chain;
 use tokio::time::{Instant, timeout_at};
 
@@ -82,7 +84,7 @@ impl BodyReader {
                 return Ok(false);
             }
         };
-        self.body = prepend(data, std::mem::take(&mut self.body));
+        self.body = Body::new(Resumed { first: Some(data), rest: std::mem::take(&mut self.body) });
         Err(refusal)
     }
 
@@ -99,8 +101,39 @@ impl BodyReader {
     pub(crate) fn into_body(self) -> Body {
         match self.buffer.len() {
             0 => self.body,
-            _ => prepend(self.buffer.into_bytes(), self.body),
+            _ => Body::new(Resumed { first: Some(self.buffer.into_bytes()), rest: self.body }),
         }
+    }
+}
+
+/// A request body whose start was read. It keeps a known length, because some upstreams read no chunks.
+struct Resumed {
+    first: Option<Bytes>,
+    rest: Body,
+}
+
+impl HttpBody for Resumed {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut TaskContext<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        match self.first.take() {
+            Some(first) => Poll::Ready(Some(Ok(Frame::data(first)))),
+            None => Pin::new(&mut self.rest).poll_frame(context),
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.first.is_none() && self.rest.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        let first = self.first.as_ref().map_or(0, |first| first.len() as u64);
+        let rest = self.rest.size_hint().exact();
+        rest.map(|rest| SizeHint::with_exact(first + rest)).unwrap_or_default()
     }
 }
 

@@ -8,6 +8,7 @@ use oncegate_policy::{Guard, MissingKey, OnPluginError};
 
 use super::compat::Compat;
 use super::derivation::PluginOutput;
+use super::reads::{SAFE_METHOD, imposes_key, is_read};
 use crate::exchange::context::Context;
 use crate::generation::Generation;
 use crate::problem::Problem;
@@ -46,6 +47,7 @@ pub(crate) async fn run_plugins(
     release: Compat,
     mut observe: impl FnMut(PluginCall<'_>) + Send,
 ) -> Result<PluginOutput, NoKey> {
+    let is_read = is_read(guard, &view.method, &view.headers);
     for (position, name) in plugins.iter().enumerate() {
         let Some(plugin) = generation.plugin(name) else {
             tracing::error!(
@@ -70,6 +72,7 @@ pub(crate) async fn run_plugins(
         let took = began.elapsed();
         observe(PluginCall { plugin: name, view: &view, result: &result, took });
         match result {
+            Ok(decision) if is_read && imposes_key(&decision) => {}
             Ok(Decision::Track(tracking)) => {
                 return Ok(PluginOutput { plugin: position, tracking, view });
             }
@@ -88,6 +91,7 @@ pub(crate) async fn run_plugins(
         }
     }
     Err(match guard.missing_key {
+        MissingKey::Reject | MissingKey::Forward if is_read => NoKey::Unprotected(SAFE_METHOD),
         MissingKey::Reject => {
             NoKey::Refused(Problem::key_missing(&expected_sources(generation, plugins)))
         }

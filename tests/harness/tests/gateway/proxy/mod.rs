@@ -5,6 +5,7 @@ mod framing;
 mod informational;
 mod pass_through;
 mod streaming;
+mod unchanged;
 
 use oncegate_tests::{Policy, Route, Upstream};
 

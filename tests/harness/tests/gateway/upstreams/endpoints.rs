@@ -98,14 +98,13 @@ async fn a_request_beyond_max_requests_is_not_sent_and_its_key_is_released() {
     assert_eq!((upstream.runs(), upstream.seen().connections), (2, 1), "it was kept");
 }
 
-/// The path is normalised. The query is not changed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_open_route_forwards_the_path_that_it_matched() {
+async fn an_open_route_forwards_the_target_as_it_was_sent() {
     let upstream = Upstream::start().await;
     let (gateway, _store) = start_gateway(&format!("endpoints = [{:?}]", upstream.url())).await;
     for target in ["/open?a=%2F&b=//", "/%6fpen?a=%2F&b=//"] {
         assert_eq!(gateway.send(Request::get(target)).await.status, 201);
         let run = upstream.executions().pop().expect("an execution");
-        assert_eq!(run.target, "/open?a=%2F&b=//");
+        assert_eq!(run.target, target);
     }
 }

@@ -1,0 +1,101 @@
+//! Finds the route of a path as the client sent it, so that no spelling gets past a guard.
+//!
+//! A path is matched and filed in one spelling, and forwarded in the client's bytes. The upstream may
+//! read those bytes as another path. One rule covers that: **no reading of the forwarded bytes takes
+//! another guarded route.** If the client's bytes break the rule, the canonical form is forwarded. A path
+//! without a canonical form is refused then. It is also refused if a reading has no route or another
+//! upstream, because the policy does not expose that path of this upstream.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use crate::guard::Mode;
+use crate::path::{AmbiguousPaths, PathError, canonical};
+use crate::policy::{MatchedRoute, PolicySet, Route};
+use crate::readings;
+
+/// The route of a request, and the spellings of its path.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct ResolvedPath<'a> {
+    /// `None` if no route matches.
+    pub matched: Option<MatchedRoute<'a>>,
+    /// The spelling for plugins, keys and fingerprints, if it differs from the client's.
+    pub filed: Option<String>,
+    /// Whether the upstream must get `filed` instead of the client's bytes.
+    pub forwards_filed: bool,
+    /// Whether other spellings of the same path may be filed differently, and the route does not allow
+    /// that. They would get other derived keys.
+    pub is_ambiguous: bool,
+}
+
+/// Why a path is refused. The message goes to the client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum PathRefusal {
+    /// No route accepts it, or its route refuses ambiguous paths.
+    #[error("{0}")]
+    Invalid(#[from] PathError),
+    /// Some reading of it leaves its route.
+    #[error(
+        "servers disagree about `%2F`, `//`, `;`, `\\` and double encoding, and some would read this path as that of another route"
+    )]
+    OtherRoute,
+    /// It has more readings than the gateway checks.
+    #[error("servers can read this path in too many ways")]
+    TooManyReadings,
+}
+
+impl PolicySet {
+    /// Returns the route for a path, without its query, as the client sent it.
+    pub fn resolve(
+        &self,
+        host: &str,
+        method: &str,
+        sent: &str,
+    ) -> Result<ResolvedPath<'_>, PathRefusal> {
+        let route_of = |reading: &str| {
+            self.matcher.find(host, method, reading).and_then(|index| self.routes.get(index))
+        };
+        let error = match canonical(sent) {
+            Ok(filed) => {
+                let matched = self.route(host, method, &filed);
+                let filed = (filed != sent).then(|| Cow::into_owned(filed));
+                // The canonical form itself goes upstream unchecked: no spelling is safer.
+                let forwards_filed = filed.is_some()
+                    && matched.as_ref().is_some_and(|matched| {
+                        readings::of_plain(sent).is_none_or(|all| {
+                            let mut others = all.iter().filter_map(|reading| route_of(reading));
+                            others.any(|other| is_other_guard(other, matched.route, method))
+                        })
+                    });
+                return Ok(ResolvedPath { matched, filed, forwards_filed, is_ambiguous: false });
+            }
+            Err(error) => error,
+        };
+        readings::check_decoded(sent)?;
+        let filed = readings::normalised(sent);
+        let matched = self.route(host, method, &filed).ok_or(error)?;
+        let is_ambiguous = match matched.route.ambiguous_paths {
+            AmbiguousPaths::Check => true,
+            AmbiguousPaths::Allow => false,
+            AmbiguousPaths::Refuse => return Err(error.into()),
+        };
+        let all = readings::of_ambiguous(sent, is_ambiguous).ok_or(PathRefusal::TooManyReadings)?;
+        let is_harmless = |other: &Arc<Route>| {
+            !is_other_guard(other, matched.route, method)
+                && other.upstream.name == matched.route.upstream.name
+        };
+        if !all.iter().all(|reading| route_of(reading).is_some_and(is_harmless)) {
+            return Err(PathRefusal::OtherRoute);
+        }
+        let filed = (filed != sent).then_some(filed);
+        Ok(ResolvedPath { matched: Some(matched), filed, forwards_filed: false, is_ambiguous })
+    }
+}
+
+/// Whether `other` would protect a request that takes `route`. Shadow mode protects nothing.
+fn is_other_guard(other: &Arc<Route>, route: &Arc<Route>, method: &str) -> bool {
+    !Arc::ptr_eq(other, route)
+        && other.guard_for(method).is_some_and(|guard| guard.mode == Mode::Enforce)
+}

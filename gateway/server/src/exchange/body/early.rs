@@ -1,0 +1,156 @@
+//! Asks the key plugins before the body has ended, so that a request without a key can stream, and a
+//! refused one need not be uploaded.
+//!
+//! A plugin is a function of what it reads. If it decides without reading the missing body, it decides
+//! the same for every body. A request with a key runs its plugins again when its body is whole, so
+//! callers ask only where that cost is small beside the wait.
+
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use http::header::CONTENT_ENCODING;
+use http::request::Parts;
+use oncegate_plugin_host::{self as plugin_host, Decision, Plugin};
+use oncegate_policy::{MissingKey, OldRuleUse};
+
+use super::reader::Stop;
+use super::view::view_of;
+use crate::exchange::authenticate::Caller;
+use crate::exchange::context::Context;
+use crate::exchange::contract::check_repeatable;
+use crate::exchange::identity::{
+    Compat, NoKey, PluginCall, PluginOutput, is_read, run_plugins, scope_of,
+};
+use crate::problem::Problem;
+
+/// An authenticated request whose body has not ended.
+pub(super) struct Unfinished<'a> {
+    pub(super) context: &'a Context,
+    pub(super) parts: &'a Parts,
+    pub(super) params: &'a [(String, String)],
+    pub(super) caller: &'a Caller,
+}
+
+/// What the plugins say about an unfinished request.
+enum Verdict {
+    Key(Box<PluginOutput>),
+    Refused(Problem),
+    Unprotected(&'static str),
+    /// It depends on the body, or a plugin failed. The run on the whole body decides, and reports.
+    Undecided,
+}
+
+impl Unfinished<'_> {
+    /// Whether the route may forward this request without a key. Runs no plugin.
+    pub(super) fn may_pass(&self) -> bool {
+        let (guard, Parts { method, headers, .. }) = (self.context.guard(), self.parts);
+        guard.missing_key == MissingKey::Forward || is_read(guard, method.as_str(), headers)
+    }
+
+    /// Whether a plugin of the route may read the body.
+    pub(super) fn needs_body(&self) -> bool {
+        self.plugins(&self.context.guard().plugins).any(|plugin| plugin.manifest().needs.body)
+    }
+
+    /// Stops the reading if the head shows that the request is forwarded without protection.
+    pub(super) async fn pass_by_head(&self) -> Result<(), Stop> {
+        match self.ask(None).await {
+            Verdict::Unprotected(why) => Err(Stop::Unprotected(why)),
+            Verdict::Key(_) | Verdict::Refused(_) | Verdict::Undecided => Ok(()),
+        }
+    }
+
+    /// Refuses a request that would be refused with any body.
+    pub(super) async fn refuse_by_head(&self) -> Result<(), Problem> {
+        let output = match self.ask(None).await {
+            Verdict::Key(output) => output,
+            Verdict::Refused(problem) => return Err(problem),
+            Verdict::Unprotected(_) | Verdict::Undecided => return Ok(()),
+        };
+        let narrowed = plugin_host::resolve(&output.tracking.scope, &output.view);
+        // The scope of an overlap may be there.
+        let (Ok(narrowed), None) = (narrowed, self.context.route.old_keys(SystemTime::now)) else {
+            return Ok(());
+        };
+        // Check as 0.1.0 did. A credential that is refused today may have a record of 0.1.0, and
+        // finding that needs the body.
+        let scope = scope_of(self.context.rule().scope, &output.view, &narrowed, Compat::V0_1);
+        scope.map(drop).map_err(Problem::ScopeMissing)
+    }
+
+    /// Stops the reading unless a call has a key. `message` is its first message, if that is needed.
+    pub(super) async fn require_key(&self, message: Option<Bytes>) -> Result<(), Stop> {
+        match self.ask(message).await {
+            Verdict::Key(_) | Verdict::Undecided => Ok(()),
+            Verdict::Refused(problem) => Err(problem.into()),
+            Verdict::Unprotected(why) => Err(Stop::Unprotected(why)),
+        }
+    }
+
+    /// A request has no key only if no rule finds one: neither the route's, nor that of an overlap, nor
+    /// the plugins of 0.1.0. `body` is what the plugins may read as the body.
+    async fn ask(&self, body: Option<Bytes>) -> Verdict {
+        let Self { context, caller, .. } = self;
+        // A signature covers the whole body, and is verified before any plugin runs.
+        if context.generation.verifier(context.guard()).is_some()
+            || check_repeatable(&context.route, &self.parts.headers).is_err()
+        {
+            return Verdict::Undecided;
+        }
+        let old = context.route.old_keys(SystemTime::now);
+        let old = old.filter(|(_, counts)| *counts == OldRuleUse::Fully);
+        let old = old.map(|(old, _)| (old.rule(), &caller.former));
+        let mut verdict = None;
+        for (rule, principal) in [(context.rule(), &caller.principal)].into_iter().chain(old) {
+            let is_frozen = |name: &String| context.generation.frozen_plugin(name).is_some();
+            let frozen = rule.plugins.iter().any(is_frozen).then_some(Compat::V0_1);
+            for release in [Compat::Current].into_iter().chain(frozen) {
+                let (operation, params) = (rule.operation.as_str(), self.params.to_vec());
+                let content = body.clone().unwrap_or_default();
+                let view = view_of(operation, self.parts, params, principal.clone(), content);
+                match self.run(rule.plugins, view, release, body.is_some()).await {
+                    key @ Verdict::Key(_) if verdict.is_none() => return key,
+                    Verdict::Key(_) | Verdict::Undecided => return Verdict::Undecided,
+                    no_key @ (Verdict::Refused(_) | Verdict::Unprotected(_)) => {
+                        verdict.get_or_insert(no_key);
+                    }
+                }
+            }
+        }
+        verdict.unwrap_or(Verdict::Undecided)
+    }
+
+    async fn run(
+        &self,
+        plugins: &[String],
+        view: plugin_host::Request,
+        release: Compat,
+        has_body: bool,
+    ) -> Verdict {
+        let context = self.context;
+        // Whether a plugin sees `Content-Encoding` depends on whether the body can be decompressed.
+        let is_compressed = view.headers.contains_key(CONTENT_ENCODING);
+        let mut is_undecided = !has_body
+            && is_compressed
+            && self.plugins(plugins).any(|plugin| plugin.manifest().needs.body);
+        let observe = |PluginCall { plugin, view, result, .. }: PluginCall<'_>| {
+            is_undecided |= result.is_err() || (!has_body && view.body_was_read());
+            if let (Ok(Decision::Bypass(why)), false) = (result, is_undecided) {
+                context.record_attributes(plugin, &[("bypass".to_owned(), why.clone())]);
+            }
+        };
+        let (generation, view) = (&context.generation, Arc::new(view));
+        match run_plugins(generation, context.guard(), plugins, &view, release, observe).await {
+            _ if is_undecided => Verdict::Undecided,
+            Ok(output) => Verdict::Key(Box::new(output)),
+            Err(NoKey::Rejected(problem) | NoKey::Refused(problem)) => Verdict::Refused(problem),
+            Err(NoKey::Unprotected(why)) => Verdict::Unprotected(why),
+            Err(NoKey::Failed(_)) => Verdict::Undecided,
+        }
+    }
+
+    fn plugins(&self, names: &[String]) -> impl Iterator<Item = &Arc<Plugin>> {
+        names.iter().filter_map(|name| self.context.generation.plugin(name))
+    }
+}
