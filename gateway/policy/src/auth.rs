@@ -130,6 +130,8 @@ pub struct ForwardAuth {
     pub headers: Vec<String>,
     /// The response header that contains the principal, in lower case.
     pub principal: String,
+    /// Whether the service gets the path in the client's bytes, and not in the canonical form.
+    pub raw_path: bool,
     /// The timeout of the call.
     pub timeout: Duration,
 }

@@ -139,6 +139,12 @@ table! {
             required ": the header of the service's answer that names the caller";
             example "X-Account";
         },
+        /// Whether `X-Forwarded-Uri` has the path as the client sent it, for a service that checks
+        /// signatures. Its rules for paths must then handle every spelling.
+        "raw_path" => raw_path: bool {
+            default false;
+            see "[Spelling](routing.md#spelling)";
+        },
         /// How long the service may take.
         "timeout" => timeout: Duration {
             default "2s";

@@ -101,6 +101,7 @@ fn forward(
         path: path?,
         headers: document.headers.value.items.into_iter().map(|header| header.0).collect(),
         principal: document.principal.value()?.0,
+        raw_path: document.raw_path.value,
         timeout: document.timeout.value,
     })
 }

@@ -17,7 +17,7 @@ pub(super) async fn principal(
     client: Option<&UpstreamClient>,
 ) -> Result<String, Problem> {
     let client = client.ok_or(Problem::AuthUnavailable)?;
-    let sent = headers(rule, parts);
+    let sent = headers(rule, parts, &target(rule, parts)?);
     let answer = fetch(client, &rule.upstream, &rule.path, sent, rule.timeout).await;
     let unavailable = |cause: &str| {
         tracing::error!(upstream = %rule.upstream.name, cause, "authentication failed: the identity service did not answer");
@@ -43,13 +43,23 @@ pub(super) async fn principal(
     }
 }
 
-fn headers(rule: &ForwardAuth, parts: &Parts) -> Vec<(HeaderName, HeaderValue)> {
+/// The service may have rules for paths, which another spelling must not get past. So it gets the
+/// canonical form, and a path that has none is refused.
+fn target(rule: &ForwardAuth, parts: &Parts) -> Result<String, Problem> {
+    let path = match rule.raw_path {
+        true => parts.uri.path().into(),
+        false => oncegate_policy::canonical(parts.uri.path())
+            .map_err(|why| Problem::BadRequest(format!("The target is refused: {why}.")))?,
+    };
+    Ok(parts.uri.query().map_or_else(|| path.to_string(), |query| format!("{path}?{query}")))
+}
+
+fn headers(rule: &ForwardAuth, parts: &Parts, target: &str) -> Vec<(HeaderName, HeaderValue)> {
     let mut sent = Vec::new();
     for name in rule.headers.iter().filter_map(|name| name.parse::<HeaderName>().ok()) {
         let lines = parts.headers.get_all(&name).iter();
         sent.extend(lines.map(|value| (name.clone(), value.clone())));
     }
-    let target = parts.uri.path_and_query().map_or("/", |target| target.as_str());
     let about = [
         ("x-forwarded-method", HeaderValue::from_str(parts.method.as_str()).ok()),
         ("x-forwarded-uri", HeaderValue::from_str(target).ok()),

@@ -61,13 +61,28 @@ async fn a_path_is_filed_in_one_spelling_and_forwarded_in_the_clients() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn forward_authentication_and_a_preflight_get_the_clients_path() {
-    let world = World::start(StoreKind::Embedded, |upstream| {
-        let forward = "{ upstream = \"payments\", path = \"/who\", principal = \"X-Account\" }";
+async fn forward_authentication_gets_one_spelling_of_each_path() {
+    let world = with_forward_authentication(false).await;
+    world.upstream.next(Reply::status(403));
+    assert_eq!(world.send(Request::post("/%61dmin?a=%61")).await.status, 403);
+    assert_eq!(world.send(Request::post("/admin%2Fusers")).await.status, 400);
+    let runs = world.upstream.executions();
+    assert_eq!((runs.len(), runs[0].headers.one("X-Forwarded-Uri")), (1, Some("/admin?a=%61")));
+}
+
+async fn with_forward_authentication(raw_path: bool) -> World {
+    World::start(StoreKind::Embedded, |upstream| {
+        let service = "upstream = \"payments\", path = \"/who\", principal = \"X-Account\"";
+        let forward = format!("{{ {service}, raw_path = {raw_path} }}");
         let route = catch_all("client-key").set("scope", "{ auth = \"service\" }");
         plugins(upstream).section(&format!("[auth.service]\nforward = {forward}\n")).route(route)
     })
-    .await;
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_preflight_and_forward_authentication_that_asks_for_it_get_the_clients_path() {
+    let world = with_forward_authentication(true).await;
     world.upstream.next(Reply::status(403));
     let sent = "/a%3Ab%2Fc";
     let request = Request::post(sent).header("Origin", "https://shop.example");
