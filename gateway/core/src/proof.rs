@@ -92,6 +92,26 @@ proofs! {
         sees: "The status is 408 or 503, without other evidence. Not used with `settle.require_evidence`.",
         assumes: "No timeout in or before your API gives this status while the work goes on. The gateway cannot check this; it only recognises some timeout pages.",
     }
+    RefusalStatus "refusal-status" {
+        sees: "The status is 407, 411, 426, 428, 431 or 511. Used only with `settle.release_refusals`.",
+        assumes: "Your API uses these statuses as HTTP defines them: to refuse a request by its headers.",
+    }
+    PaymentDemand "payment-demand" {
+        sees: "The status is 402, the answer has a price of x402 or a challenge of the scheme L402, LSAT or Payment, and the request carried no payment.",
+        assumes: "Your API asks for payment before it starts the work. The demand was not copied from a call that your API made.",
+    }
+    Precondition "precondition" {
+        sees: "The status is 412, and the request had `If-Match`, `If-None-Match`, `If-Unmodified-Since` or WebDAV's `If`. Or the status is 428, and the request had none of them.",
+        assumes: "Your API checks preconditions before it changes anything (RFC 9110, section 13.2).",
+    }
+    Challenge "challenge" {
+        sees: "The status is 400, with `DPoP-Nonce` and the error `use_dpop_nonce`. Or it is 415 with `Accept-Encoding`, and the request had `Content-Encoding`.",
+        assumes: "Your API checks the DPoP proof, and decodes the body, before it changes anything.",
+    }
+    Throttled "throttled" {
+        sees: "The status is 400, 503 or 509, with an error code that AWS's SDKs treat as throttling. A code in the body counts only for a request in one of AWS's protocols.",
+        assumes: "Your API throttles a request before it starts the work. The error was not copied from a call that your API made.",
+    }
     Plugin "plugin" {
         sees: "The route's `settle.plugin` says `release`.",
         assumes: "The plugin reads the answers of your API correctly.",

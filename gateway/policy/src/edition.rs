@@ -45,6 +45,22 @@ const DEFAULTS: &[Row] = &[
     Row {
         since: Edition::Second,
         table: "route",
+        field: "settle.release_refusals",
+        value: "true",
+        applies: is_guarded,
+        effect: "407, 411, 426, 428, 431 and 511 free the key, so the request can come again with other headers",
+    },
+    Row {
+        since: Edition::Second,
+        table: "route",
+        field: "replay_drop",
+        value: r#"["*-request-id", "*-requestid", "*-correlation-id", "*-interaction-id", "*-trace-id"]"#,
+        applies: is_guarded,
+        effect: "a replay leaves out the request ids of any vendor, and not only the known ones",
+    },
+    Row {
+        since: Edition::Second,
+        table: "route",
         field: "stream.client_streams",
         value: r#""refuse""#,
         applies: is_guarded,

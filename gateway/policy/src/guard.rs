@@ -84,6 +84,12 @@ pub struct Guard {
 }
 
 impl Guard {
+    /// Whether a request without its scope is forwarded unprotected, and not refused. A visitor has no
+    /// cookie at first, so such a request is usual.
+    pub fn forwards_without_scope(&self) -> bool {
+        self.missing_key == MissingKey::Forward && self.scope.cookie().is_some()
+    }
+
     /// The names of the scope's authenticator and of the overlap's, where there are any.
     pub fn auths(&self) -> impl Iterator<Item = &str> {
         let old = match &self.overlap {

@@ -40,6 +40,20 @@ pub const REPLAY_DROP_DEFAULT: &[&str] = &[
     "x-rate-limit-*",
 ];
 
+/// The request ids of known vendors, as prefix and suffix. Their names cannot be part of a result, as
+/// `x-refund-request-id` can. Edition 2 drops such names too.
+const VENDOR_IDS: &[(&str, &str)] = &[
+    ("x-ms-", "request-id"),
+    ("x-amz", "request-id"),
+    ("x-amz", "-id-2"),
+    ("x-fapi-", "interaction-id"),
+    ("x-github-", "request-id"),
+    ("apim-", "request-id"),
+];
+
+/// A header whose name contains one of these reports a rate limit.
+const RATE_LIMIT_WORDS: &[&str] = &["ratelimit", "rate-limit", "call-limit"];
+
 /// Hop-by-hop and framing headers. The gateway handles them itself, so a policy must not use them
 /// for a key or a scope.
 const CONNECTION_HEADERS: &[&str] = &[
@@ -147,8 +161,14 @@ impl ReplayDrop {
     /// Whether a replay omits this header. The name must be in lower case.
     pub fn drops(&self, name: &str) -> bool {
         !self.keep.iter().any(|kept| kept == name)
-            && self.patterns.iter().any(|pattern| pattern.matches(name))
+            && (self.patterns.iter().any(|pattern| pattern.matches(name))
+                || is_vendor_id_or_rate_limit(name))
     }
+}
+
+fn is_vendor_id_or_rate_limit(name: &str) -> bool {
+    VENDOR_IDS.iter().any(|(prefix, suffix)| name.starts_with(prefix) && name.ends_with(suffix))
+        || RATE_LIMIT_WORDS.iter().any(|word| name.contains(word))
 }
 
 /// A header name in lower case that is not in [`CONNECTION_HEADERS`].
@@ -173,6 +193,25 @@ impl Read for Header {
 
     fn form() -> Form {
         Form::text("header name", HEADER)
+    }
+}
+
+/// The name of a cookie. Its case counts.
+#[derive(Clone, Debug)]
+pub(crate) struct CookieName(pub(crate) String);
+
+impl Read for CookieName {
+    fn read(node: &Node<'_>) -> Option<Self> {
+        parsed(node, "the name of a cookie", |text: &str| match header_name(text) {
+            Ok(_) => Ok(Self(text.to_owned())),
+            Err(_) => {
+                Err(format!("must be the name of one cookie, without its value, not {text:?}"))
+            }
+        })
+    }
+
+    fn form() -> Form {
+        Form::text("cookie name", HEADER)
     }
 }
 
@@ -218,6 +257,26 @@ mod tests {
             assert!(drop.drops(name), "{name}");
         }
         for name in ["location", "retry-after", "content-type", "etag", "x-powered-by"] {
+            assert!(!drop.drops(name), "{name}");
+        }
+    }
+
+    #[test]
+    fn ids_and_rate_limits_of_vendors_are_dropped_but_ids_of_results_are_not() {
+        let drop = ReplayDrop::new(Vec::new(), vec!["x-amz-request-id".to_owned()]);
+        for name in [
+            "x-ms-request-id",
+            "x-ms-correlation-request-id",
+            "x-amz-id-2",
+            "x-fapi-interaction-id",
+            "anthropic-ratelimit-tokens-remaining",
+            "x-shopify-shop-api-call-limit",
+        ] {
+            assert!(drop.drops(name), "{name}");
+        }
+        for name in
+            ["x-refund-request-id", "x-amz-version-id", "x-credit-limit", "x-amz-request-id"]
+        {
             assert!(!drop.drops(name), "{name}");
         }
     }

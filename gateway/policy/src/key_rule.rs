@@ -39,12 +39,37 @@ pub enum ScopeSource {
         of: String,
     },
     /// The value of this header (in lower case). Without the header the request is refused.
+    ///
+    /// A scope with a cookie is written `HEADER;COOKIE`, where the header may be empty. That is no valid
+    /// header name. Read the names with [`ScopeSource::header`] and [`ScopeSource::cookie`].
     Header(String),
     /// All clients of the route share one set of keys.
     Shared,
 }
 
 impl ScopeSource {
+    /// The scope by a cookie, and by a header if one is named.
+    pub fn with_cookie(header: Option<&str>, cookie: &str) -> Self {
+        Self::Header(format!("{};{cookie}", header.unwrap_or_default()))
+    }
+
+    /// The name of the header, in lower case, if the scope uses one.
+    pub fn header(&self) -> Option<&str> {
+        let Self::Header(names) = self else { return None };
+        names.split(';').next().filter(|header| !header.is_empty())
+    }
+
+    /// The name of the cookie, if the scope uses one.
+    pub fn cookie(&self) -> Option<&str> {
+        let Self::Header(names) = self else { return None };
+        names.split_once(';').map(|(_, cookie)| cookie)
+    }
+
+    /// Whether the scope's value is a caller's credential, which probes and recordings must not have.
+    pub fn is_credential(&self) -> bool {
+        self.cookie().is_some() || self.header() == Some("authorization")
+    }
+
     /// The name of the authenticator, if the scope uses one.
     pub fn auth(&self) -> Option<&str> {
         match self {

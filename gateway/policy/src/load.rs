@@ -56,7 +56,12 @@ pub fn load_policy_set(path: &Path) -> Result<PolicySet, Problems> {
     let Files { mut sources, complete, watched } = read_files(path, &report);
     let editions = edition::resolve(&mut sources, &Dict::new(), &report);
     let documents = read_documents(&sources, &report);
-    policy_set(validate::policy(documents, None, complete, &report), editions, watched, report)
+    policy_set(
+        validate::policy(documents, None, false, complete, &report),
+        editions,
+        watched,
+        report,
+    )
 }
 
 /// Policy files, parsed.
@@ -102,7 +107,8 @@ pub(crate) fn assemble(
     let documents = read_documents(&sources, &report);
     let layers = layer(&sources, SECTIONS, env);
     let (settings, secrets) = settings::check(&layers, &report);
-    let checked = validate::policy(documents, secrets, complete, &report);
+    let is_unsealed = settings.sealing.current.is_none();
+    let checked = validate::policy(documents, secrets, is_unsealed, complete, &report);
     Ok(LoadedConfig { settings, policy: policy_set(checked, editions, watched, report)? })
 }
 

@@ -65,6 +65,10 @@ pub const RELEASED_BY_DEFAULT: &[u16] = &[307, 308, 401, 403, 408, 421, 425, 429
 /// runs.
 const TIMEOUT_STATUSES: &[u16] = &[408, 503];
 
+/// Statuses with which HTTP refuses a request by its headers. They free the key only with
+/// `release_refusals`, because an API may use one for an error of its own.
+const REFUSAL_STATUSES: &[u16] = &[407, 411, 426, 428, 431, 511];
+
 /// What a response shows in addition to its status.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Evidence {
@@ -74,6 +78,8 @@ pub struct Evidence {
     pub asks_for_retry: bool,
     /// Whether it is an error page that a framework uses both for refusals and for timeouts.
     pub may_be_timeout: bool,
+    /// Set if the response asks for the same request again, later or with something added.
+    pub demand: Option<Proof>,
 }
 
 /// The meaning of every status on one route.
@@ -90,6 +96,8 @@ pub struct SettleTable {
     pub keep: bool,
     /// Whether a 408 or 503 frees the key only with [`Evidence`].
     pub require_evidence: bool,
+    /// Whether 407, 411, 426, 428, 431 and 511 free the key by their status alone.
+    pub release_refusals: bool,
 }
 
 impl SettleTable {
@@ -98,7 +106,7 @@ impl SettleTable {
     pub fn new(mut configured: Vec<(StatusPattern, Meaning)>, keep: bool) -> Self {
         // Codes sort before classes, which is the order of precedence.
         configured.sort_by_key(|(pattern, _)| *pattern);
-        Self { configured, named: Vec::new(), plugin: None, keep, require_evidence: false }
+        Self { configured, keep, ..Self::default() }
     }
 
     /// The meaning of `status` in a response from the service. Interim and undefined statuses are
@@ -147,7 +155,11 @@ impl SettleTable {
     }
 
     fn by_default(&self, status: u16, evidence: Evidence) -> Judgement {
-        if !TIMEOUT_STATUSES.contains(&status) {
+        if let Some(proof) = evidence.demand {
+            Judgement::Release(proof)
+        } else if self.release_refusals && REFUSAL_STATUSES.contains(&status) {
+            Judgement::Release(Proof::RefusalStatus)
+        } else if !TIMEOUT_STATUSES.contains(&status) {
             Judgement::of(default_meaning(status), Proof::DefaultStatus)
         } else if evidence.asks_for_retry {
             Judgement::Release(Proof::RetryAfter)
@@ -314,8 +326,8 @@ mod tests {
 
     #[test]
     fn the_list_of_proofs_names_the_statuses_that_free_a_key() {
-        let table = SettleTable::new(Vec::new(), true);
-        for proof in [Proof::DefaultStatus, Proof::BareStatus] {
+        let table = SettleTable { release_refusals: true, ..SettleTable::default() };
+        for proof in [Proof::DefaultStatus, Proof::BareStatus, Proof::RefusalStatus] {
             let frees = |status: &u16| {
                 table.judge(*status, Evidence::default()) == Judgement::Release(proof)
             };

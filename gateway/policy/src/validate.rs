@@ -22,6 +22,7 @@ mod contract;
 mod cross_route;
 mod fingerprint;
 mod guard;
+mod kept_cookies;
 mod listener;
 mod overlap;
 mod path_variants;
@@ -52,6 +53,7 @@ pub(crate) struct Definitions {
 pub(crate) fn policy(
     files: Vec<FileDocument>,
     secrets: Option<Secrets>,
+    is_unsealed: bool,
     complete: bool,
     report: &Report,
 ) -> Definitions {
@@ -60,6 +62,7 @@ pub(crate) fn policy(
         auths: Defined::new(),
         plugins: Defined::new(),
         secrets,
+        is_unsealed,
         complete,
     };
     let (mut routes, mut auths) = (Vec::new(), Vec::new());

@@ -191,7 +191,11 @@ pub fn describe_scope(scope: &ScopeSource) -> String {
     match scope {
         ScopeSource::Shared => "shared".to_owned(),
         ScopeSource::Principal { of, .. } => format!("principal ({of})"),
-        ScopeSource::Header(name) => format!("header {name}"),
+        ScopeSource::Header(_) => {
+            let header = scope.header().map(|name| format!("header {name}"));
+            let cookie = scope.cookie().map(|name| format!("cookie {name}"));
+            header.into_iter().chain(cookie).collect::<Vec<_>>().join(" and ")
+        }
     }
 }
 

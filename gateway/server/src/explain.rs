@@ -15,9 +15,9 @@ use oncegate_policy::{FingerprintMode, Guard, Route, ScopeSource};
 use crate::auth::Authenticator;
 use crate::epoch;
 use crate::exchange::{
-    Compat, Derivation, DerivationSettings, NoKey, PluginCall, PluginOutput, SAFE_METHOD,
-    check_derived_key, derivation_of, filed_path, find_route, fingerprint_parts, host_name,
-    retention_of, run_plugins, view_of,
+    Compat, Derivation, DerivationError, DerivationSettings, NoKey, PluginCall, PluginOutput,
+    SAFE_METHOD, check_derived_key, derivation_of, filed_path, find_route, fingerprint_parts,
+    host_name, retention_of, run_plugins, view_of,
 };
 use crate::fingerprint::{LargeValues, fingerprint_of};
 use crate::generation::Generation;
@@ -230,6 +230,9 @@ fn track(
     };
     let derivation = match derivation_of(settings, rule, output, Compat::Current) {
         Ok(derivation) => derivation,
+        Err(why @ DerivationError::NoScope(_)) if guard.forwards_without_scope() => {
+            return KeyResult::Untracked(format!("{why}; missing_key = forward"));
+        }
         Err(why) => return KeyResult::Untracked(why.to_string()),
     };
     let Derivation { key, identity, .. } = derivation;

@@ -8,6 +8,7 @@ mod audit;
 mod auth;
 mod blocking_pool;
 mod body_timeout;
+mod cookies;
 mod cores;
 mod cors_cache;
 mod date;

@@ -182,9 +182,12 @@ fn scope(guard: Option<&Guard>, request: &Request) -> Option<Vec<Vec<u8>>> {
         ScopeSource::Principal { .. } => {
             request.principal.iter().map(|name| Some(name.clone().into_bytes())).collect()
         }
-        ScopeSource::Header(name) => {
-            let values = request.headers.get_all(name).iter();
-            Some(values.map(|value| value.as_bytes().to_vec()).collect())
+        scope @ ScopeSource::Header(_) => {
+            let headers = &request.headers;
+            let lines = scope.header().into_iter().flat_map(|name| headers.get_all(name));
+            let cookies =
+                scope.cookie().into_iter().flat_map(|name| crate::cookies::values(headers, name));
+            Some(lines.map(|line| line.as_bytes()).chain(cookies).map(<[u8]>::to_vec).collect())
         }
         ScopeSource::Shared => None,
     }

@@ -85,7 +85,7 @@ struct Get {
     /// The operation of the route.
     #[arg(long, requires = "key")]
     operation: Option<String>,
-    /// The value of the route's scope header; left out where the scope is shared. `-` reads a
+    /// The value of the route's scope header or cookie; left out where the scope is shared. `-` reads a
     /// line from standard input.
     #[arg(long, requires = "key")]
     scope: Option<String>,

@@ -16,7 +16,7 @@ use serde_json::json;
 use crate::document::contract::ContractField;
 use crate::document::probe::ProbeDocument;
 use crate::guard::{InFlight, MissingKey, Mode, OnPluginError, OnStoreError};
-use crate::headers::{Header, HeaderPattern};
+use crate::headers::{CookieName, Header, HeaderPattern};
 use crate::host::Host;
 use crate::json::JsonPointer;
 use crate::method::Method;
@@ -79,8 +79,8 @@ table! {
             default "reject";
             see "[Requests without a key](routing.md#requests-without-a-key)";
         },
-        /// Whose keys they are: those of an authenticated caller, of a header's value, or shared by all
-        /// clients.
+        /// Whose keys they are: those of an authenticated caller, of a header's or a cookie's value, or
+        /// shared by all clients.
         "scope" => scope: ScopeField {
             absent "required with `key`";
             see "[Scope](scopes.md)";
@@ -192,9 +192,10 @@ table! {
             default [];
             example ["X-Shard"];
         },
-        /// Headers that a replay keeps although it usually leaves them out.
+        /// Headers that a replay keeps although it usually leaves them out. They are stored with the answer.
         "replay_keep" => replay_keep: List<Header> {
             default [];
+            see "[Signing in](../guide/forms.md#signing-in)";
             example ["Date"];
         },
         /// Protect the route, or only watch it.
@@ -283,9 +284,16 @@ table! {
     /// `scope = { … }` of a route: one of these
     ScopeDocument {
         /// The name of an authenticator. A key belongs to the caller that it finds.
-        "auth" => auth: String { absent "one of these two"; example "customers"; },
+        "auth" => auth: String { absent "one of these"; example "customers"; },
         /// A header. A key belongs to the value of this header.
-        "header" => header: Header { absent "one of these two"; example "X-Api-Key"; },
+        "header" => header: Header { absent "one of these"; example "X-Api-Key"; },
+        /// A cookie. A key belongs to the value of this cookie. Beside `header`, a request needs only one
+        /// of the two.
+        "cookie" => cookie: CookieName {
+            absent "one of these";
+            see "[Cookies](scopes.md#cookies)";
+            example "session";
+        },
     }
 }
 
@@ -298,21 +306,30 @@ pub(crate) enum ScopeField {
     Auth(String),
     /// `{ header = "…" }`.
     Header(String),
+    /// `{ cookie = "…" }`, with or without `header`.
+    Cookie { header: Option<String>, cookie: String },
 }
 
 impl Read for ScopeField {
     fn read(node: &Node<'_>) -> Option<Self> {
         if !matches!(node.value, Value::Dict(..)) {
-            let or_else = ", { auth = \"NAME\" } or { header = \"X-Api-Key\" }";
+            let or_else =
+                ", { auth = \"NAME\" }, { header = \"X-Api-Key\" } or { cookie = \"NAME\" }";
             return choice(node, &[("shared", Self::Shared)], or_else);
         }
         let document = ScopeDocument::read(node)?;
-        match (document.auth, document.header) {
-            (Field::Given(name), Field::Absent) => Some(Self::Auth(name.value)),
-            (Field::Absent, Field::Given(header)) => Some(Self::Header(header.value.0)),
-            (Field::Broken, _) | (_, Field::Broken) => None,
-            (Field::Absent, Field::Absent) | (Field::Given(_), Field::Given(_)) => {
-                node.refuse("must have either `auth` or `header`")
+        match (document.auth, document.header, document.cookie) {
+            (Field::Broken, ..) | (_, Field::Broken, _) | (.., Field::Broken) => None,
+            (Field::Given(name), Field::Absent, Field::Absent) => Some(Self::Auth(name.value)),
+            (Field::Absent, Field::Given(header), Field::Absent) => {
+                Some(Self::Header(header.value.0))
+            }
+            (Field::Absent, header, Field::Given(cookie)) => {
+                let header = header.value().map(|header| header.0);
+                Some(Self::Cookie { header, cookie: cookie.value.0 })
+            }
+            (Field::Absent, Field::Absent, Field::Absent) | (Field::Given(_), ..) => {
+                node.refuse("must have either `auth`, or one or both of `header` and `cookie`")
             }
         }
     }
@@ -401,6 +418,12 @@ table! {
         "require_evidence" => require_evidence: bool {
             default false;
             see "[Timeouts](proofs.md#timeouts-that-answer-503-or-408)";
+        },
+        /// With `true`, 407, 411, 426, 428, 431 and 511 free the key, unless a list names them. HTTP
+        /// defines them as refusals of a request's headers. Edition 2 has `true` by default.
+        "release_refusals" => release_refusals: bool {
+            default false;
+            see "[Refusals](proofs.md#refusals-that-ask-for-the-request-again)";
         },
         /// Whether answers are kept. With `false`, a retry is told that the operation is done, and not what
         /// it answered.

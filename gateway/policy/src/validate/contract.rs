@@ -58,6 +58,7 @@ fn caller_header<'a>(route: &'a RouteDocument, references: &'a References) -> Op
     let Field::Given(scope) = &route.scope else { return None };
     match &scope.value {
         ScopeField::Header(name) => Some(name),
+        ScopeField::Cookie { header, .. } => header.as_deref(),
         ScopeField::Auth(name) => match &references.auths.get(name)?.1.as_ref()?.proof {
             AuthMethod::ApiKey(keys) => Some(&keys.header),
             AuthMethod::Jwt(_) | AuthMethod::ClientCertificate(_) | AuthMethod::Forward(_) => None,

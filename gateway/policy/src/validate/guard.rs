@@ -9,7 +9,7 @@ use oncegate_config::time::format_duration;
 use super::fingerprint::fingerprint;
 use super::references::References;
 use super::settle::settle;
-use super::webhooks;
+use super::{kept_cookies, webhooks};
 use crate::document::route::{EXPIRED_STATUS, RouteDocument, ScopeField, SettleDocument};
 use crate::guard::{Guard, Mode};
 use crate::headers::ReplayDrop;
@@ -79,6 +79,7 @@ pub(super) fn guard(
     }
     let scope = scope(document.scope, place, references, report)?;
     let guard = Guard { scope, ..guard };
+    kept_cookies::warn(&guard, place, references, report);
     let probe = super::probe::check(document.probe, &guard, upstream_timeout, references, report);
     Some(match guard.mode {
         Mode::Enforce => Guard { probe, ..guard },
@@ -87,11 +88,12 @@ pub(super) fn guard(
     })
 }
 
-/// Whether the operator has configured `settle`. `require_evidence` alone does not count: an
-/// edition sets it, and it affects only two statuses.
+/// Whether the operator has configured `settle`. The fields that an edition sets do not count:
+/// they affect only a few statuses.
 fn is_explicit(settle: &Field<SettleDocument>) -> bool {
     let Field::Given(settle) = settle else { return !settle.is_absent() };
-    let SettleDocument { store, release, unknown, keep, plugin, require_evidence } = &settle.value;
+    let SettleDocument { store, release, unknown, keep, plugin, require_evidence, .. } =
+        &settle.value;
     let has_no_list = [store, release, unknown].iter().all(|list| list.is_absent());
     require_evidence.is_absent() || !(has_no_list && keep.is_absent() && plugin.is_absent())
 }
@@ -104,10 +106,10 @@ fn scope(
     references: &References,
     report: &Report,
 ) -> Option<ScopeSource> {
-    let why = " on a route with `key`: it says whose keys they are. Write { header = \"X-Api-Key\" }, { auth = \"NAME\" }, or \"shared\" if all clients use one set of keys";
+    let why = " on a route with `key`: it says whose keys they are. Write { header = \"X-Api-Key\" }, { cookie = \"NAME\" }, { auth = \"NAME\" }, or \"shared\" if all clients use one set of keys";
     let scope = references.scope(field.required(report, place, "scope", why)?, report)?;
-    if let ScopeSource::Header(name) = &scope.value {
-        match name.as_str() {
+    if let Some(name) = scope.value.header() {
+        match name {
             "authorization" => report.warn(
                 &scope.place,
                 "a refreshed token is another scope: a retry with it runs the operation again. Of a credential that is signed for each request (AWS, OAuth 1, Digest), only the name of the key or user counts, which is not secret. Use { auth = \"NAME\" } to authenticate callers",
@@ -122,7 +124,7 @@ fn scope(
             ),
             "cookie" => report.warn(
                 &scope.place,
-                "any changed cookie is another scope: a retry with it runs the operation again",
+                "any changed cookie is another scope: a retry with it runs the operation again. Name one cookie with { cookie = \"NAME\" }",
             ),
             _ => {}
         }

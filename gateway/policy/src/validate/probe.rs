@@ -186,6 +186,10 @@ fn check_placeholders(
             place,
             "must not contain {scope} where the scope is `authorization`: credentials of callers are not stored",
         ),
+        ScopeSource::Header(_) if by_scope && guard.scope.is_credential() => report.problem(
+            place,
+            "must not contain {scope} where the scope is a cookie: credentials of callers are not stored",
+        ),
         ScopeSource::Header(_) | ScopeSource::Principal { .. } if !by_scope => report.warn(
             place,
             "does not contain {scope}: two callers may use the same key, and the upstream could answer for the other one",

@@ -24,6 +24,8 @@ pub(super) struct References {
     pub(super) plugins: Defined<PluginSpec>,
     /// `None` if `[secrets]` is invalid or was not loaded.
     pub(super) secrets: Option<Secrets>,
+    /// Whether the settings were loaded, and records are stored without encryption.
+    pub(super) is_unsealed: bool,
     /// Whether every file could be read. If not, undefined names are not reported, because the
     /// unreadable file may define them.
     pub(super) complete: bool,
@@ -54,6 +56,9 @@ impl References {
         let value = match field {
             ScopeField::Shared => ScopeSource::Shared,
             ScopeField::Header(name) => ScopeSource::Header(name),
+            ScopeField::Cookie { header, cookie } => {
+                ScopeSource::with_cookie(header.as_deref(), &cookie)
+            }
             ScopeField::Auth(name) => match self.auths.get(&name) {
                 Some((_, found)) => {
                     ScopeSource::Principal { auth: name, of: found.as_ref()?.proof.principal() }

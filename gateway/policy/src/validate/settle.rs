@@ -54,6 +54,7 @@ pub(super) fn settle(
     table.named = named;
     table.plugin = plugin;
     table.require_evidence = document.require_evidence.value;
+    table.release_refusals = document.release_refusals.value;
     table
 }
 

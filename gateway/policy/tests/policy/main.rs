@@ -1,6 +1,7 @@
 //! Tests of the public interface of `oncegate-policy`, with one module for each subject.
 
 mod contracts;
+mod cookies;
 mod editions;
 mod examples;
 mod files;

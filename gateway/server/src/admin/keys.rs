@@ -379,7 +379,7 @@ fn parse_header(
     if alone.is_empty() || name == http::header::CONTENT_LENGTH {
         return Err("must not be one that the gateway sets itself");
     }
-    if drop.drops(name.as_str()) {
+    if drop.patterns.iter().any(|pattern| pattern.matches(name.as_str())) {
         return Err("must not be one that a replay leaves out, such as `set-cookie` or `date`");
     }
     Ok((name.as_str().to_owned(), value.as_bytes().to_vec()))

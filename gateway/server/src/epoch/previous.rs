@@ -135,7 +135,11 @@ fn scope_toml(scope: &ScopeSource) -> String {
     match scope {
         ScopeSource::Shared => "\"shared\"".to_owned(),
         ScopeSource::Principal { auth, .. } => format!("{{ auth = \"{auth}\" }}"),
-        ScopeSource::Header(name) => format!("{{ header = \"{name}\" }}"),
+        ScopeSource::Header(_) => {
+            let header = scope.header().map(|name| format!("header = \"{name}\""));
+            let cookie = scope.cookie().map(|name| format!("cookie = \"{name}\""));
+            format!("{{ {} }}", header.into_iter().chain(cookie).collect::<Vec<_>>().join(", "))
+        }
     }
 }
 

@@ -55,6 +55,9 @@ pub(super) async fn read(
     reader: &mut BodyReader,
 ) -> Result<(), Stop> {
     let request = Unfinished { context, parts, params, caller };
+    if request.passes_without_scope() {
+        return Err(Stop::Unprotected("missing-scope"));
+    }
     if expects_continue(&parts.headers) && !request.needs_body() {
         Box::pin(request.refuse_by_head()).await?;
     }

@@ -159,7 +159,9 @@ impl Context {
     /// Adds `WWW-Authenticate` to a 401 that lacks it.
     pub(crate) fn with_challenge(&self, mut reply: Reply) -> Reply {
         challenge::complete(&mut reply.response, || match &self.guard().scope {
-            ScopeSource::Header(name) => challenge::by_header(name),
+            scope @ ScopeSource::Header(_) => {
+                challenge::by_header(scope.header().unwrap_or("cookie"))
+            }
             ScopeSource::Principal { auth, .. } => match self.generation.auth(auth) {
                 Some(auth) => auth.challenge(),
                 None => challenge::by_header("authorization"),

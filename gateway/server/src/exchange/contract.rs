@@ -16,7 +16,7 @@ use crate::outcome::Outcome;
 use crate::problem::{Problem, Retry};
 
 /// A longer header is not echoed, because proxies in front limit the size of a response's head.
-const ECHO_BYTES_MAX: usize = 1024;
+pub(super) const ECHO_BYTES_MAX: usize = 1024;
 
 /// How far a client's clock may be ahead. A later `Repeatability-First-Sent` would still pass long
 /// after the record has expired.

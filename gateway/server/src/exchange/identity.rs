@@ -22,4 +22,4 @@ pub(crate) use self::fingerprint_parts::fingerprint_parts;
 pub(super) use self::plugins::run_plugins_and_record;
 pub(crate) use self::plugins::{NoKey, PluginCall, run_plugins};
 pub(crate) use self::reads::{SAFE_METHOD, is_read};
-pub(super) use self::scope::scope_of;
+pub(super) use self::scope::{lacks_scope, scope_of};

@@ -140,6 +140,7 @@ fn host_of(keyed: &Keyed) -> Option<HeaderValue> {
 fn query_of(keyed: &Keyed, fence: Fence, host: Option<HeaderValue>) -> ProbeQuery {
     let context = keyed.buffered.context.clone();
     let scope: Option<HeaderValue> = match &context.guard().scope {
+        scope @ ScopeSource::Header(_) if scope.is_credential() => None,
         ScopeSource::Header(name) => {
             let mut lines = keyed.buffered.view.headers.get_all(name).iter();
             let only = lines.next().filter(|_| lines.next().is_none());

@@ -98,7 +98,13 @@ async fn settle(
     let stored = match answer.body {
         None => Err(TombstoneReason::TooLarge),
         Some(_) if !disposition.keep => Err(TombstoneReason::ToldNotTo),
-        Some(body) => Ok(to_stored(&request.context, answer.head, body, answer.trailers)),
+        Some(body) => Ok(to_stored(
+            &request.context,
+            &request.parts.headers,
+            answer.head,
+            body,
+            answer.trailers,
+        )),
     };
     (disposition, stored)
 }

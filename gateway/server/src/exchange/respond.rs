@@ -8,6 +8,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Response, header};
 use oncegate_core::{Answer, Timestamp};
 use oncegate_plugin_host::Replay;
 
+use super::echo;
 use super::pass::report_unprotected;
 use super::protocol::{self, with_trailers};
 use super::reply::{Draft, Reply};
@@ -70,7 +71,9 @@ pub(crate) fn unknown(request: &Buffered, answer: Answer) -> Reply {
 
 /// The response of a retry that has joined a running stream.
 pub(super) fn joined(request: &Buffered, stored: StoredHead, body: Body) -> Reply {
+    let Buffered { context, view, .. } = request;
     let mut response = Response::from_parts(stored.head, body);
+    echo::adapt(response.headers_mut(), stored.echoed, &view.headers, &context.guard().replay_drop);
     remove_foreign_grants(response.headers_mut(), request.view.headers.get(header::ORIGIN));
     let about = Replay { remembered: stored.remembered, is_live: true };
     Reply { reason: Some("joined"), ..repeated(request, Outcome::Replayed, response, about) }
@@ -79,7 +82,9 @@ pub(super) fn joined(request: &Buffered, stored: StoredHead, body: Body) -> Repl
 /// `None` if the memory budget for answers is used up.
 fn stored(request: &Buffered, outcome: Outcome, mut answer: Answer) -> Option<Reply> {
     let body = request.context.gateway.overload.replay(take(&mut answer.body))?;
-    let StoredHead { head, trailers, remembered } = answer.into();
+    let StoredHead { mut head, trailers, remembered, echoed } = answer.into();
+    let drop = &request.context.guard().replay_drop;
+    echo::adapt(&mut head.headers, echoed, &request.view.headers, drop);
     let response = protocol::replay(&request.view.headers, Response::from_parts(head, body));
     let response = response.map(|body| with_trailers(body, trailers));
     Some(repeated(request, outcome, response, Replay { remembered, is_live: false }))

@@ -4,6 +4,7 @@
 //! status table. The last three never release the key if the answer shows that the request may have
 //! run. Each release names its [`Proof`].
 
+mod demand;
 mod proxies;
 mod proxy_status;
 
@@ -72,14 +73,15 @@ pub(crate) async fn settle(request: &Buffered, answer: UpstreamAnswer<'_>) -> Di
         }
         finding => finding.unwrap_or(Finding::Nothing),
     };
+    let demand = demand::proof(&request.parts.headers, head, body.map(Bytes::as_ref));
     if !takes_long(request, body) {
-        return decide(context, view, head, body, finding).await;
+        return decide(context, view, head, body, finding, demand).await;
     }
     // With its own view, the other thread also frees what it parses.
     let view = Arc::new(view.with_route(&view.route));
     let (own, head, body) = (context.clone(), head.clone(), body.cloned());
     let deciding =
-        Box::pin(async move { decide(&own, &view, &head, body.as_ref(), finding).await });
+        Box::pin(async move { decide(&own, &view, &head, body.as_ref(), finding, demand).await });
     Box::pin(context.gateway.answer_pool.run(deciding)).await
 }
 
@@ -108,6 +110,7 @@ async fn decide(
     head: &Parts,
     body: Option<&Bytes>,
     finding: Finding,
+    demand: Option<Proof>,
 ) -> Disposition {
     let guard = context.guard();
     let status = head.status.as_u16();
@@ -132,7 +135,7 @@ async fn decide(
         Some(Delivery::MayHaveRun) => judgement.without_release(),
         Some(Delivery::NotSent) | None => judgement,
     };
-    let by_status = guard.settle.judge(status, evidence(head, &page, delivery));
+    let by_status = guard.settle.judge(status, evidence(head, &page, delivery, demand));
     let by_protocol =
         context.protocol().judge(&guard.settle, head, body, finding, by_status.meaning());
     let by_table = by_protocol.map_or(by_status, checked);
@@ -156,17 +159,23 @@ async fn decide(
 }
 
 /// The meaning of an answer by its head alone, for shadow mode.
-pub(super) fn by_head(guard: &Guard, head: &Parts) -> Meaning {
+pub(super) fn by_head(guard: &Guard, request: &HeaderMap, head: &Parts) -> Meaning {
     inner_gateway_meaning(&head.headers).unwrap_or_else(|| {
         let status = head.status.as_u16();
         let page = proxies::ErrorPage::new(status, &head.headers, None);
         // Only the body can show a refused stream.
         let delivery = page.delivery(false).map(|(_, delivery)| delivery);
-        guard.settle.judge(status, evidence(head, &page, delivery)).meaning()
+        let demand = demand::proof(request, head, None);
+        guard.settle.judge(status, evidence(head, &page, delivery, demand)).meaning()
     })
 }
 
-fn evidence(head: &Parts, page: &proxies::ErrorPage<'_>, delivery: Option<Delivery>) -> Evidence {
+fn evidence(
+    head: &Parts,
+    page: &proxies::ErrorPage<'_>,
+    delivery: Option<Delivery>,
+    demand: Option<Proof>,
+) -> Evidence {
     if head.status.is_success() {
         return Evidence::default();
     }
@@ -174,6 +183,7 @@ fn evidence(head: &Parts, page: &proxies::ErrorPage<'_>, delivery: Option<Delive
         delivery,
         asks_for_retry: head.headers.get(header::RETRY_AFTER).is_some_and(|time| !time.is_empty()),
         may_be_timeout: page.may_be_timeout(),
+        demand,
     }
 }
 

@@ -145,7 +145,7 @@ async fn call(
                 (true, OnDisconnect::Cancel) => DrainLimit::For(stream::CANCEL_DELAY),
             };
             let (head, body) = pass::streamed_response(response, &route.upstream).into_parts();
-            let outcome = match settle::by_head(context.guard(), &head) {
+            let outcome = match settle::by_head(context.guard(), &parts.headers, &head) {
                 Meaning::Store => Outcome::Fresh,
                 Meaning::Release => Outcome::Released,
                 Meaning::Unknown => Outcome::Unknown,

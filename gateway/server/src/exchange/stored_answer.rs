@@ -1,7 +1,8 @@
 //! Converts an upstream response to the answer that is stored, and back.
 //!
-//! Trailers, and what a protocol plugin remembers, are stored among the headers. Their names contain a
-//! colon, so no header can imitate them, and an earlier release leaves them out of a replay.
+//! Trailers, the names of echoed ids, and what a protocol plugin remembers, are stored among the headers.
+//! Their names contain a colon, so no header can imitate them, and an earlier release leaves them out of
+//! a replay.
 
 use bytes::Bytes;
 use http::response::Parts;
@@ -11,24 +12,32 @@ use oncegate_core::Answer;
 use oncegate_policy::ReplayDrop;
 
 use super::context::Context;
+use super::echo::echoed_ids;
 use crate::headers;
 
 const TRAILER_PREFIX: &str = "trailer:";
+const ECHO_PREFIX: &str = "echo:";
 const REMEMBERED: &str = "plugin:remembered";
 
 /// The number of headers that the gateway adds to a stored answer.
 const GATEWAY_HEADERS: usize = 6;
 
 /// Drops the headers that belong to one connection, moment or client. This happens before the
-/// write, so a cookie never reaches the store.
+/// write, so a cookie reaches the store only with `replay_keep`. `request` has the headers that
+/// were sent upstream.
 pub(super) fn to_stored(
     context: &Context,
+    request: &HeaderMap,
     head: &Parts,
     body: &[u8],
     trailers: Option<&HeaderMap>,
 ) -> Answer {
     let drop = &context.guard().replay_drop;
     let mut headers: Vec<_> = stored_lines(&head.headers, "", drop).collect();
+    for id in echoed_ids(request, &head.headers, drop) {
+        headers.retain(|(name, _)| name != id.as_str());
+        headers.push(([ECHO_PREFIX, id.as_str()].concat(), Vec::new()));
+    }
     if let Some(reason) = head.extensions.get::<ReasonPhrase>() {
         headers.push((headers::REASON.as_str().to_owned(), reason.as_bytes().to_vec()));
     }
@@ -72,6 +81,8 @@ pub(super) struct StoredHead {
     pub(super) head: Parts,
     pub(super) trailers: Option<HeaderMap>,
     pub(super) remembered: Bytes,
+    /// The ids that a replay copies from the retry.
+    pub(super) echoed: Vec<HeaderName>,
 }
 
 /// Treats a stored answer as untrusted input: an invalid header is dropped, and an invalid status
@@ -81,12 +92,14 @@ impl From<Answer> for StoredHead {
         let (mut head, ()) = Response::new(()).into_parts();
         head.status = StatusCode::from_u16(answer.status).unwrap_or(StatusCode::BAD_GATEWAY);
         head.headers.reserve(answer.headers.len() + GATEWAY_HEADERS);
-        let (mut trailers, mut remembered) = (None, Bytes::new());
+        let (mut trailers, mut remembered, mut echoed) = (None, Bytes::new(), Vec::new());
         for (name, value) in answer.headers {
             if !headers::is_record_metadata(&name) {
                 append(&mut head.headers, &name, value);
             } else if let Some(name) = name.strip_prefix(TRAILER_PREFIX) {
                 append(trailers.get_or_insert_default(), name, value);
+            } else if let Some(name) = name.strip_prefix(ECHO_PREFIX) {
+                echoed.extend(name.parse::<HeaderName>().ok());
             } else if name == REMEMBERED {
                 remembered = value.into();
             } else if headers::REASON == name.as_str()
@@ -95,7 +108,7 @@ impl From<Answer> for StoredHead {
                 head.extensions.insert(reason);
             }
         }
-        Self { head, trailers, remembered }
+        Self { head, trailers, remembered, echoed }
     }
 }
 

@@ -97,7 +97,7 @@ impl Running {
             let joinable = Joinable {
                 fingerprint: claimed.fingerprint,
                 fence: claimed.claim.fence,
-                head: to_stored(&context, head, &[], None),
+                head: to_stored(&context, &keyed.buffered.parts.headers, head, &[], None),
                 buffer: writer.buffer(),
             };
             gateway.streams.joinable.lock().insert(claimed.identity, Arc::new(joinable));

@@ -113,7 +113,7 @@ fn message(
 /// The redacted scope that a plugin gets.
 fn scope(redactor: &mut Redactor<'_>, capture: &Capture) -> Option<String> {
     match &capture.route.guard.as_ref()?.scope {
-        ScopeSource::Header(name) if name != "authorization" => {
+        scope @ ScopeSource::Header(name) if !scope.is_credential() => {
             let name: HeaderName = name.parse().ok()?;
             let value = capture.request.headers.get(&name)?.to_str().ok()?;
             Some(redactor.header(&name, value))

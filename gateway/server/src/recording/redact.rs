@@ -6,7 +6,7 @@ use std::fmt;
 
 use http::{HeaderMap, HeaderName, header};
 use oncegate_core::Key;
-use oncegate_policy::{AuthMethod, Confidential, JsonPointer, Route, ScopeSource};
+use oncegate_policy::{AuthMethod, Confidential, JsonPointer, Route};
 use serde::Deserialize;
 use serde::de::{MapAccess, Visitor};
 use serde_json::Value;
@@ -69,9 +69,7 @@ impl<'a> Redactor<'a> {
         }
         if let Some(guard) = &route.guard {
             names.extend(guard.forward_as.as_ref().map(ToString::to_string));
-            if let ScopeSource::Header(name) = &guard.scope {
-                names.insert(name.clone());
-            }
+            names.extend(guard.scope.header().map(str::to_owned));
         }
         Self { names, pointers, key: key.map(Key::expose), placeholders }
     }

@@ -82,7 +82,9 @@ export async function keys() {
 function whoseKey(route) {
   const scope = route?.epoch?.scope?.says;
   if (!scope || scope === "shared") return null;
+  const cookie = scope.match(/(?:^| and )cookie (\S+)/)?.[1];
   const header = scope.match(/^header (\S+)/)?.[1];
+  if (cookie) return `The value of this client's ${header ? `${header} header or ` : ""}${cookie} cookie.`;
   return header ? `What this client sends as ${header}.` : "The name under which this client signs in.";
 }
 

@@ -20,7 +20,7 @@ use crate::exchange::authenticate::Caller;
 use crate::exchange::context::Context;
 use crate::exchange::contract::check_repeatable;
 use crate::exchange::identity::{
-    Compat, NoKey, PluginCall, PluginOutput, is_read, run_plugins, scope_of,
+    Compat, NoKey, PluginCall, PluginOutput, is_read, lacks_scope, run_plugins, scope_of,
 };
 use crate::problem::Problem;
 
@@ -46,6 +46,16 @@ impl Unfinished<'_> {
     pub(super) fn may_pass(&self) -> bool {
         let (guard, Parts { method, headers, .. }) = (self.context.guard(), self.parts);
         guard.missing_key == MissingKey::Forward || is_read(guard, method.as_str(), headers)
+    }
+
+    /// Whether the request is forwarded because it lacks the scope's cookie. The rule of an overlap may
+    /// still find a scope, and a webhook's signature must still be verified.
+    pub(super) fn passes_without_scope(&self) -> bool {
+        let (context, guard) = (self.context, self.context.guard());
+        guard.forwards_without_scope()
+            && lacks_scope(&guard.scope, &self.parts.headers)
+            && context.route.old_keys(SystemTime::now).is_none()
+            && context.generation.verifier(guard).is_none()
     }
 
     /// Whether a plugin of the route may read the body.

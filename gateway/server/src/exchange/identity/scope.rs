@@ -2,6 +2,7 @@
 
 use std::sync::Once;
 
+use http::HeaderMap;
 use oncegate_core::Framer;
 use oncegate_http::headers::joined_cookies;
 use oncegate_plugin_host::{self as plugin_host, Resolved};
@@ -9,6 +10,7 @@ use oncegate_policy::ScopeSource;
 
 use super::compat::Compat;
 use super::credential::{self, Credential, ScopeBasis};
+use crate::cookies;
 
 /// Differs from the module path, because logs and `RUST_LOG` filters depend on this name.
 const LOG_TARGET: &str = "oncegate_server::exchange::derive::scope";
@@ -45,7 +47,13 @@ pub(crate) fn scope_of(
             let principal = view.principal.as_deref().ok_or("principal")?;
             framer.part(of, Some(principal.as_bytes()));
         }
-        ScopeSource::Header(name) => {
+        ScopeSource::Header(_) if lacks_scope(source, &view.headers) => {
+            return Err(describe_missing(source));
+        }
+        // Only the cookie is there.
+        ScopeSource::Header(_) if present_header(source, &view.headers).is_none() => {}
+        ScopeSource::Header(_) => {
+            let name = source.header().unwrap_or_default();
             // HTTP/2 may send each cookie in its own header. Join them to get the same scope.
             let cookies = match release != Compat::V0_1 && name == "cookie" {
                 true => joined_cookies(&view.headers),
@@ -82,10 +90,35 @@ pub(crate) fn scope_of(
             }
         }
     }
+    if let Some(name) = source.cookie() {
+        // No other tag has a semicolon after `cookie`.
+        let tag = format!("cookie;{name}");
+        for value in cookies::values(&view.headers, name) {
+            framer.part(&tag, Some(value));
+        }
+    }
     for part in narrowed {
         framer.part(&part.tag, part.value.as_deref());
     }
     Ok(FramedScope { framed, basis, differs_in_0_1, differs_in_0_2 })
+}
+
+/// Whether the scope has a cookie, and the request has neither that nor the scope's header.
+pub(crate) fn lacks_scope(source: &ScopeSource, headers: &HeaderMap) -> bool {
+    source.cookie().is_some_and(|name| cookies::values(headers, name).next().is_none())
+        && present_header(source, headers).is_none()
+}
+
+/// The scope's header, unless the request lacks it and the scope has a cookie instead.
+fn present_header<'a>(source: &'a ScopeSource, headers: &HeaderMap) -> Option<&'a str> {
+    let is_sent = |name: &str| headers.get_all(name).iter().any(|value| !value.is_empty());
+    source.header().filter(|name| source.cookie().is_none() || is_sent(name))
+}
+
+/// Completes the sentence "The request has no …".
+fn describe_missing(source: &ScopeSource) -> String {
+    let header = source.header().map(|name| format!("{name} header or "));
+    format!("{}{} cookie", header.unwrap_or_default(), source.cookie().unwrap_or_default())
 }
 
 /// Completes the sentence "The request has no …".

@@ -31,14 +31,15 @@ pub(crate) fn identities_for_key(
     let old = route.old_keys(SystemTime::now).map(|(old, _)| old.rule());
     let (mut found, mut first_error) = (Vec::new(), None);
     for rule in route.key_rule().into_iter().chain(old) {
-        match view_with_scope(rule.scope, scope) {
-            Ok(view) => {
-                let output =
-                    PluginOutput { plugin: 0, tracking: tracking.clone(), view: Arc::new(view) };
-                found.extend(identities(
-                    settings,
-                    &RuleOutput { rule, output, source: Source::Plugins },
-                ));
+        match views_with_scope(rule.scope, scope) {
+            Ok(views) => {
+                for view in views.into_iter().map(Arc::new) {
+                    let output = PluginOutput { plugin: 0, tracking: tracking.clone(), view };
+                    found.extend(identities(
+                        settings,
+                        &RuleOutput { rule, output, source: Source::Plugins },
+                    ));
+                }
             }
             Err(rule) => first_error = first_error.or(Some(rule)),
         }
@@ -49,7 +50,26 @@ pub(crate) fn identities_for_key(
     }
 }
 
-/// A request that has nothing but the scope.
+/// The requests that have nothing but this value of the scope. If the scope has a header and a cookie,
+/// the value may be that of either.
+fn views_with_scope(
+    source: &ScopeSource,
+    scope: Option<&str>,
+) -> Result<Vec<plugin_host::Request>, String> {
+    let Some(cookie) = source.cookie() else { return Ok(vec![view_with_scope(source, scope)?]) };
+    let Some(value) = scope else {
+        let header = source.header().map(|name| format!("{name} header or the "));
+        let header = header.unwrap_or_default();
+        return Err(format!("be the value of the {header}{cookie} cookie that came with the key"));
+    };
+    let as_header = source.header().map(|name| (name, value.to_owned()));
+    let lines = as_header.into_iter().chain([("cookie", format!("{cookie}={value}"))]);
+    lines
+        .map(|(name, line)| view_with_scope(&ScopeSource::Header(name.to_owned()), Some(&line)))
+        .collect()
+}
+
+/// A request that has nothing but the scope, which has no cookie.
 fn view_with_scope(
     source: &ScopeSource,
     scope: Option<&str>,

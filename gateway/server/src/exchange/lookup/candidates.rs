@@ -400,6 +400,9 @@ fn is_webhook(context: &Context, rule: KeyRule<'_>, output: &PluginOutput) -> bo
 
 fn refusal(context: &Context, why: DerivationError) -> NoKey {
     match why {
+        DerivationError::NoScope(_) if context.guard().forwards_without_scope() => {
+            NoKey::Unprotected("missing-scope")
+        }
         DerivationError::NoScope(source) => NoKey::Refused(Problem::ScopeMissing(source)),
         DerivationError::BadPart(error) => {
             tracing::warn!(operation = %context.operation(), %error, "a plugin returned a key part that cannot be resolved");

@@ -154,11 +154,11 @@ impl<'a> Prober<'a> {
 }
 
 impl ProbeQuery {
-    /// The input for a plugin. It never contains the `Authorization` header.
+    /// The input for a plugin. It never contains the `Authorization` header or a session cookie.
     fn for_plugins(&self) -> Result<plugin_host::Question, Inconclusive> {
         let is_shared = match &self.context.guard().scope {
             ScopeSource::Principal { .. } => true,
-            ScopeSource::Header(name) => name != "authorization",
+            scope @ ScopeSource::Header(_) => !scope.is_credential(),
             ScopeSource::Shared => false,
         };
         let scope = match is_shared {
@@ -228,7 +228,10 @@ async fn try_send(
                 }
                 false => prober.judge(query, &head, Some(&body)).await,
             };
-            let answer = || Resolution::Done(to_stored(context, &head, &body, trailers.as_deref()));
+            let answer = || {
+                let request = http::HeaderMap::new();
+                Resolution::Done(to_stored(context, &request, &head, &body, trailers.as_deref()))
+            };
             Ok(keep_answer(probe, found, answer))
         }
         // The body is not read and cannot be stored, but the status may be enough.

@@ -230,7 +230,7 @@ impl RpcEnding {
 /// Libraries and proxies also say UNAVAILABLE when a connection breaks during the work.
 fn evidence(head: &Parts, has_pushback: bool) -> Evidence {
     let asks_for_retry = has_pushback || head.headers.contains_key(header::RETRY_AFTER);
-    Evidence { delivery: None, asks_for_retry, may_be_timeout: true }
+    Evidence { asks_for_retry, may_be_timeout: true, ..Evidence::default() }
 }
 
 fn connect_status(error: &Value) -> Option<RpcStatus> {

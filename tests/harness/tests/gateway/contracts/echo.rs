@@ -7,7 +7,7 @@ use oncegate_tests::{Gate, Policy, Reply, Request, Route, StoreKind, World};
 
 use super::{OTHER_BODY, world_with};
 
-/// A replay keeps this header unless a contract echoes it.
+/// No default pattern drops this header.
 const ID: &str = "X-Interaction-Id";
 
 const ECHO: &str = "{ echo = [\"X-Interaction-Id\"] }";

@@ -2,4 +2,7 @@
 
 mod compression;
 mod cors;
+mod demands;
+mod forms;
 mod problem_forms;
+mod request_ids;
