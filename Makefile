@@ -190,6 +190,12 @@ bench-events: setup-events
 clients: setup-clients$(if $(filter quick,$(CLIENTS)),-quick) build
 	@$(BUILT)/clients $(CLIENTS)
 
+# `init`, `check` and `openapi` on GitHub's OpenAPI document, with a validator and a generated client. Last
+# line: `openapi trial: passed, …`.
+openapi-trial: setup-openapi build
+	@cp tests/openapi/trial.mjs target/openapi/
+	@cd target/openapi && node trial.mjs $(abspath $(BUILT))/oncegate
+
 # Checks the alerts and the dashboard in deploy/monitoring against the metrics and the runbook.
 monitoring: build-tests
 	@tests/run.sh --test runbook

@@ -56,6 +56,7 @@ for purpose; do
       [ "$EUID" -eq 0 ] || needed+=(newuidmap:uidmap)
       ;;
     languages) needed+=(redis-server python3-venv) ;;
+    openapi) needed+=("$node" npm) ;;
     console) needed+=(chromium npm) ;;
     bench) needed+=("${bench[@]}") ;;
     bench-full) needed+=("${peers[@]}" haproxy) ;;
@@ -67,7 +68,7 @@ for purpose; do
       ;;
     upgrades) needed+=(redis-server git faketime xz:xz-utils) ;;
     *)
-      echo "usage: setup.sh run|plugins|test|lint|edge|neighbours[-quick]|clients[-quick]|deploy|packages|languages|console|bench[-full|-instructions]|conformance-peers|events|upgrades …" >&2
+      echo "usage: setup.sh run|plugins|test|lint|edge|neighbours[-quick]|clients[-quick]|deploy|packages|languages|console|openapi|bench[-full|-instructions]|conformance-peers|events|upgrades …" >&2
       exit 2
       ;;
   esac
@@ -230,6 +231,8 @@ if wanted clients; then
   fi
   CGO_ENABLED=0 "$go" build -C "$programs/grpc-go" -o "$PWD/$into/grpc-go" .
 fi
+
+if wanted openapi; then node_packages tests/openapi target/openapi --ignore-scripts; fi
 
 if wanted bench-full; then
   other_servers target/bench "$others/python/requirements.txt"

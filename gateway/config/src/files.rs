@@ -9,6 +9,7 @@ use figment::providers::Format;
 use figment::value::Dict;
 use serde::de::DeserializeOwned;
 
+use crate::encoding;
 use crate::format::{Json, SyntaxError, Toml, Yaml};
 
 #[allow(deprecated)]
@@ -18,6 +19,14 @@ pub use crate::deprecated::{passed_over, read_steadily};
 pub const FILES_MAX: usize = 1_000;
 /// The maximum size of a file.
 pub const FILE_BYTES_MAX: u64 = 8 << 20;
+/// The largest file with an unknown ending that is read to see whether it is a policy.
+const INSPECTED_BYTES_MAX: u64 = 1 << 20;
+
+/// The endings with which people and tools keep a file out of use.
+const SET_ASIDE: &[&str] = &[
+    "backup", "bak", "disabled", "dist", "example", "new", "off", "old", "orig", "sample", "save",
+    "swp", "template", "tmp",
+];
 
 /// Parses a policy file as TOML or YAML, depending on its extension.
 pub fn parse(path: &Path, text: &str) -> Result<Dict, SyntaxError> {
@@ -82,6 +91,46 @@ pub fn skipped_files(directory: &Path) -> Vec<PathBuf> {
     found
 }
 
+/// The other files of a directory that are not read, and seem to be meant as configuration: those named
+/// like `pay.toml.txt`, and those whose content has only these top-level `fields`.
+///
+/// Backups and files that are switched off on purpose are not listed.
+pub fn misnamed_files(directory: &Path, fields: &[&str]) -> Vec<PathBuf> {
+    let has_only_fields =
+        |dict: Dict| !dict.is_empty() && dict.keys().all(|key| fields.contains(&key.as_str()));
+    let is_misnamed = |path: &PathBuf| {
+        let name = path.file_name().unwrap_or_default().to_string_lossy().to_ascii_lowercase();
+        let endings: Vec<&str> = name.split('.').skip(1).collect();
+        let is_set_aside = |ending: &&str| {
+            SET_ASIDE.contains(ending) || ending.starts_with("dpkg-") || ending.starts_with("rpm")
+        };
+        if is_policy_file(Path::new(&name))
+            || name.ends_with(['~', '#'])
+            || endings.iter().any(is_set_aside)
+        {
+            return false;
+        }
+        endings.iter().any(|ending| matches!(ending.trim(), "toml" | "yaml" | "yml"))
+            || read_text(path, INSPECTED_BYTES_MAX).is_ok_and(|text| {
+                // YAML also reads JSON.
+                let parsed = Toml::from_str(&text).or_else(|_| Yaml::from_str(&text));
+                parsed.is_ok_and(has_only_fields)
+            })
+    };
+    unread_files(directory).into_iter().filter(is_misnamed).collect()
+}
+
+/// The visible files of a directory that are not part of the configuration, sorted by name.
+fn unread_files(directory: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    let visible = entries.filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
+    let unread =
+        visible.map(|entry| entry.path()).filter(|path| !is_policy_file(path) && path.is_file());
+    let mut found: Vec<PathBuf> = unread.take(FILES_MAX).collect();
+    found.sort();
+    found
+}
+
 fn file_error(message: impl Into<String>) -> SyntaxError {
     SyntaxError { at: None, message: message.into() }
 }
@@ -140,13 +189,25 @@ fn list(directory: &Path) -> Result<Vec<PathBuf>, SyntaxError> {
         }
     }
     if files.is_empty() {
-        return Err(file_error("holds no policy file (*.toml, *.yaml or *.yml)"));
+        let names = unread_files(directory);
+        let names = names.iter().take(3).filter_map(|path| path.file_name());
+        let names: Vec<String> = names.map(|name| format!("{name:?}")).collect();
+        let others = match names.is_empty() {
+            true => String::new(),
+            false => format!(". Files such as {} are not read", names.join(", ")),
+        };
+        return Err(file_error(format!("holds no policy file (*.toml, *.yaml or *.yml){others}")));
     }
     files.sort();
     Ok(files)
 }
 
 fn read_file(path: &Path) -> Result<String, SyntaxError> {
+    read_text(path, FILE_BYTES_MAX)
+}
+
+/// Reads a file in UTF-8 or UTF-16, without its byte order mark. The limit is whole mebibytes.
+pub fn read_text(path: &Path, bytes_max: u64) -> Result<String, SyntaxError> {
     let unreadable = |error: std::io::Error| file_error(format!("cannot be read: {error}"));
     // Check before opening, because opening a named pipe blocks until it has a writer.
     if !fs::metadata(path).map_err(unreadable)?.is_file() {
@@ -154,13 +215,11 @@ fn read_file(path: &Path) -> Result<String, SyntaxError> {
     }
     let mut bytes = Vec::new();
     let file = fs::File::open(path).map_err(unreadable)?;
-    file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(unreadable)?;
-    if u64::try_from(bytes.len()).unwrap_or(u64::MAX) > FILE_BYTES_MAX {
-        return Err(file_error("must have at most 8MiB"));
+    file.take(bytes_max.saturating_add(1)).read_to_end(&mut bytes).map_err(unreadable)?;
+    if u64::try_from(bytes.len()).unwrap_or(u64::MAX) > bytes_max {
+        return Err(file_error(format!("must have at most {}MiB", bytes_max >> 20)));
     }
-    let text = String::from_utf8(bytes).map_err(|_| file_error("must be UTF-8 text"))?;
-    // Remove the byte order mark that some editors write.
-    Ok(text.strip_prefix('\u{feff}').map(str::to_owned).unwrap_or(text))
+    encoding::decode(bytes)
 }
 
 #[cfg(test)]

@@ -8,6 +8,8 @@ use std::fmt;
 use figment::providers::Format;
 use serde::de::DeserializeOwned;
 
+use crate::lookalike;
+
 /// A file that cannot be read or parsed.
 #[derive(Debug)]
 pub struct SyntaxError {
@@ -15,6 +17,17 @@ pub struct SyntaxError {
     pub at: Option<(usize, usize)>,
     /// The message, on one line.
     pub message: String,
+}
+
+impl SyntaxError {
+    /// Adds the likely cause, if the text has a character there that only looks like syntax.
+    #[must_use]
+    pub fn with_cause(self, text: &str) -> Self {
+        match self.at.and_then(|(line, column)| lookalike::cause_at(text, line, column)) {
+            Some(cause) => Self { message: format!("{}. {cause}", self.message), ..self },
+            None => self,
+        }
+    }
 }
 
 impl fmt::Display for SyntaxError {
@@ -47,9 +60,9 @@ impl Format for Toml {
     const NAME: &'static str = "TOML";
 
     fn from_str<T: DeserializeOwned>(text: &str) -> Result<T, SyntaxError> {
-        toml::from_str(text).map_err(|error| SyntaxError {
-            at: error.span().map(|span| position(text, span.start)),
-            message: one_line(error.message()),
+        toml::from_str(text).map_err(|error| {
+            let at = error.span().map(|span| position(text, span.start));
+            SyntaxError { at, message: one_line(error.message()) }.with_cause(text)
         })
     }
 }
@@ -79,7 +92,7 @@ impl Format for Yaml {
                 Some(tail) => &rendered[..tail],
                 None => &rendered,
             };
-            SyntaxError { at, message: one_line(message) }
+            SyntaxError { at, message: one_line(message) }.with_cause(text)
         })
     }
 }
@@ -92,13 +105,36 @@ impl Format for Json {
     const NAME: &'static str = "JSON";
 
     fn from_str<T: DeserializeOwned>(text: &str) -> Result<T, SyntaxError> {
-        serde_json::from_str(text).map_err(|error| {
-            let rendered = error.to_string();
-            // Remove the position from the message, because `at` has it.
-            let message = rendered.rfind(" at line ").map_or(&*rendered, |tail| &rendered[..tail]);
-            SyntaxError { at: Some((error.line(), error.column())), message: one_line(message) }
-        })
+        serde_json::from_str(text).map_err(|error| json_error(text, &error))
     }
+}
+
+/// The error that serde_json has found in this text.
+pub fn json_error(text: &str, error: &serde_json::Error) -> SyntaxError {
+    let rendered = error.to_string();
+    // Remove the position from the message, because `at` has it.
+    let message = rendered.rfind(" at line ").map_or(&*rendered, |tail| &rendered[..tail]);
+    let at = Some((error.line(), error.column()));
+    SyntaxError { at, message: one_line(message) }.with_cause(text)
+}
+
+/// The text in double quotes, escaped so that TOML, YAML and JSON all read it back unchanged.
+pub fn quoted(text: &str) -> String {
+    let mut out = String::from('"');
+    for character in text.chars() {
+        // YAML 1.1 takes the first two for line breaks, and does not allow the others.
+        let is_special =
+            matches!(character, '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}');
+        match character {
+            '"' | '\\' => out.extend(['\\', character]),
+            '\n' => out.push_str("\\n"),
+            _ if is_special || character.is_control() => {
+                out.push_str(&format!("\\u{:04x}", u32::from(character)));
+            }
+            _ => out.push(character),
+        }
+    }
+    out + "\""
 }
 
 fn saturating_usize(n: u64) -> usize {
@@ -106,7 +142,7 @@ fn saturating_usize(n: u64) -> usize {
 }
 
 /// Line and column of a byte offset, both from 1; the column counts characters.
-fn position(text: &str, offset: usize) -> (usize, usize) {
+pub fn position(text: &str, offset: usize) -> (usize, usize) {
     let mut cut = offset.min(text.len());
     while !text.is_char_boundary(cut) {
         cut -= 1;
@@ -137,6 +173,19 @@ mod tests {
         assert!(Yaml::from_str::<Dict>("a: 1\na: 2\n").is_err());
         let dict = Yaml::from_str::<Dict>("country: no\n").expect("YAML");
         assert_eq!(dict["country"].as_str(), Some("no"));
+    }
+
+    #[test]
+    fn quoted_text_is_read_back_unchanged_in_every_syntax() {
+        let text: String = ('\0'..='\u{17f}').chain("\u{2028}\u{feff}\u{ffff}🦀".chars()).collect();
+        let written = quoted(&text);
+        for dict in [
+            Toml::from_str::<Dict>(&format!("a = {written}")),
+            Yaml::from_str(&format!("a: {written}")),
+            Json::from_str(&format!("{{\"a\": {written}}}")),
+        ] {
+            assert_eq!(dict.expect("valid")["a"].as_str(), Some(&*text));
+        }
     }
 
     #[test]

@@ -8,6 +8,7 @@
 //! Commands print through [`terminal`]. The module `log` needs the feature `log`.
 
 mod deprecated;
+mod encoding;
 pub mod error;
 pub mod files;
 pub mod form;
@@ -15,6 +16,7 @@ pub mod format;
 pub mod layers;
 #[cfg(feature = "log")]
 pub mod log;
+pub mod lookalike;
 pub mod name;
 pub mod reader;
 pub mod reference;

@@ -11,6 +11,7 @@ use figment::value::{Dict, Value};
 
 use crate::error::{Origin, PROBLEMS_SHOWN, Place, Problem, Problems, Warning};
 use crate::form::Form;
+use crate::lookalike;
 use crate::wording::{describe, unknown};
 
 #[allow(deprecated)]
@@ -26,7 +27,11 @@ pub struct Report {
 impl Report {
     /// Adds an error.
     pub fn problem(&self, place: &Place, rule: impl Into<String>) {
-        let problem = Problem { file: place.file(), field: place.field(), rule: rule.into() };
+        let (field, mut rule) = (place.field(), rule.into());
+        if let Some(cause) = lookalike::cause_in(&field).or_else(|| lookalike::cause_in(&rule)) {
+            rule = format!("{rule}. It has {cause}");
+        }
+        let problem = Problem { file: place.file(), field, rule };
         self.problems.borrow_mut().push(problem);
     }
 

@@ -8,8 +8,10 @@ mod check;
 mod demo;
 mod explain;
 mod failure;
+mod init;
 mod keys;
 mod load;
+mod openapi;
 mod record;
 mod schema;
 mod serve;
@@ -43,12 +45,18 @@ pub(crate) struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
+    /// Write a first policy, from a few questions or from options.
+    #[command(after_help = init::EXAMPLES)]
+    Init(init::Init),
     /// Start the gateway.
     #[command(after_help = serve::EXAMPLES)]
     Serve(serve::Serve),
     /// Check policies and plugins and print the route table; exit code 2 when something is wrong.
     #[command(after_help = check::EXAMPLES)]
     Check(check::Check),
+    /// Print an OpenAPI document with the key header, answer headers and refusals of guarded routes.
+    #[command(after_help = openapi::EXAMPLES)]
+    Openapi(openapi::Openapi),
     /// Print the JSON Schema of policy files, with which editors complete and check them.
     #[command(after_help = schema::EXAMPLES)]
     Schema,
@@ -89,6 +97,8 @@ pub(crate) fn start_log(arguments: &Arguments) {
 /// Runs one command.
 pub(crate) async fn run(arguments: Arguments) -> ExitCode {
     let result = match arguments.command {
+        Command::Init(init) => init::run(&init),
+        Command::Openapi(openapi) => openapi::run(openapi).await,
         Command::Serve(serve) => serve::run(serve).await,
         Command::Check(check) => check::run(check).await,
         Command::Schema => schema::run(),

@@ -32,6 +32,16 @@ impl Route {
                 "a request without a key runs each time",
             ),
             (
+                guard.missing_scope == Some(MissingKey::Forward),
+                r#"missing_scope = "forward""#,
+                "a request without its scope runs each time",
+            ),
+            (
+                guard.only_forms,
+                "only_forms = true",
+                "a request that is no form, or comes from a script, runs each time",
+            ),
+            (
                 guard.on_unknown == OnUnknown::Retry,
                 r#"on_unknown = "retry""#,
                 "a retry after an unknown outcome runs again",

@@ -28,6 +28,13 @@ pub struct Guard {
     pub lists_methods: bool,
     /// The source of the scope.
     pub scope: ScopeSource,
+    /// What to do with a request that lacks its scope, if the route says so. See
+    /// [`Guard::forwards_without_scope`].
+    pub missing_scope: Option<MissingKey>,
+    /// Whether everything but the submission of an HTML form is forwarded unprotected.
+    pub only_forms: bool,
+    /// Whether the route also takes its path in any letter case, and with or without a final slash.
+    pub matches_variants: bool,
     /// What must be equal in two requests with the same key.
     pub fingerprint: FingerprintRule,
     /// How old keys are handled after a change of operation, plugins, scope or fingerprint.
@@ -87,7 +94,8 @@ impl Guard {
     /// Whether a request without its scope is forwarded unprotected, and not refused. A visitor has no
     /// cookie at first, so such a request is usual.
     pub fn forwards_without_scope(&self) -> bool {
-        self.missing_key == MissingKey::Forward && self.scope.cookie().is_some()
+        let by_default = || self.scope.cookie().map(|_| self.missing_key);
+        self.missing_scope.or_else(by_default) == Some(MissingKey::Forward)
     }
 
     /// The names of the scope's authenticator and of the overlap's, where there are any.

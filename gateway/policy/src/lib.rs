@@ -45,11 +45,13 @@ mod route_index;
 mod rpc_status;
 pub mod settings;
 pub mod settle;
+pub mod starter;
 mod store_url;
 mod stream;
 mod template;
 pub mod upstream;
 mod validate;
+mod variants;
 mod verify;
 pub mod watch;
 
@@ -79,7 +81,7 @@ pub use probe::{
     Template, is_probe_failure,
 };
 pub use problem_form::{ProblemForm, ProblemPart, ProblemTemplate};
-pub use quick::{Quick, quick, quick_with_edition};
+pub use quick::{Quick, QuickLimits, quick, quick_with_edition, quick_with_limits};
 pub use recording::{Confidential, Recordable, Recording};
 pub use resolve::{PathRefusal, ResolvedPath};
 pub use route_index::RouteIndex;

@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use figment::value::{Dict, Value};
 use oncegate_config::error::{Place, Problems};
-use oncegate_config::files::{parse, read_consistently, skipped_files};
+use oncegate_config::files::{misnamed_files, parse, read_consistently, skipped_files};
 use oncegate_config::layers::{Environment, SourceFile, layer};
+use oncegate_config::lookalike;
 use oncegate_config::reader::{Node, Read, Report};
 use oncegate_config::table::Keys;
 
@@ -17,6 +18,7 @@ use crate::matcher::Matcher;
 use crate::policy::{PolicySet, Route, files_of};
 use crate::settings::Settings;
 use crate::validate::{self, Definitions, settings};
+use crate::variants::Variants;
 
 pub use oncegate_config::files::{FILE_BYTES_MAX, FILES_MAX};
 
@@ -78,7 +80,10 @@ fn read_files(path: &Path, report: &Report) -> Files {
         let place = Place::in_file(&path, "");
         files.watched.push(path.to_path_buf());
         match text.and_then(|text| parse(&path, &text)) {
-            Ok(dict) => files.sources.push(SourceFile { place, dict }),
+            Ok(dict) => {
+                warn_of_lookalikes(&Value::from(dict.clone()), &place, report);
+                files.sources.push(SourceFile { place, dict });
+            }
             Err(error) => {
                 files.complete = false;
                 let field = error.at.map(|(line, column)| format!("line {line}, column {column}"));
@@ -91,7 +96,25 @@ fn read_files(path: &Path, report: &Report) -> Files {
             "is not read, because its ending is in capital letters: write .toml, .yaml or .yml";
         report.warn(&Place::in_file(&path.into(), ""), note);
     }
+    let fields = [SECTIONS, &[edition::FIELD, "upstream", "auth", "plugin", "route"]].concat();
+    for path in misnamed_files(path, &fields) {
+        let note = "is not read, because its name does not end with .toml, .yaml or .yml: rename it (JSON is valid in a .yaml file), or add .off to keep it out of use";
+        report.warn(&Place::in_file(&path.into(), ""), note);
+    }
     files
+}
+
+/// Warns of texts with curly quotes or invisible characters around them, which are valid YAML.
+fn warn_of_lookalikes(value: &Value, place: &Place, report: &Report) {
+    if let Some(cause) = value.as_str().and_then(lookalike::at_either_end) {
+        report.warn(place, format!("begins or ends with {cause}"));
+    }
+    for (n, item) in value.as_array().unwrap_or_default().iter().enumerate() {
+        warn_of_lookalikes(item, &place.item(n), report);
+    }
+    for (name, member) in value.as_dict().into_iter().flatten() {
+        warn_of_lookalikes(member, &place.member(name, place.origin.clone()), report);
+    }
 }
 
 /// Validates parsed files, and builds the configuration.
@@ -129,8 +152,19 @@ fn policy_set(
         Err(problems) => return Err(problems.with_watched(watched)),
     };
     let matcher = Matcher::new(routes.iter().map(|route: &Route| &route.matcher));
+    let variants = Variants::new(routes.iter().map(Route::matcher_and_guard));
     let routes = routes.into_iter().map(Arc::new).collect();
-    Ok(PolicySet { upstreams, auths, plugins, routes, warnings, editions, files: watched, matcher })
+    Ok(PolicySet {
+        upstreams,
+        auths,
+        plugins,
+        routes,
+        warnings,
+        editions,
+        files: watched,
+        matcher,
+        variants,
+    })
 }
 
 fn read_documents(sources: &[SourceFile], report: &Report) -> Vec<FileDocument> {

@@ -115,6 +115,18 @@ impl PathPattern {
         params
     }
 
+    /// The pattern for paths that were put in lower case.
+    pub(crate) fn in_lower_case(&self) -> Self {
+        let lower = |segment: &Segment| match segment {
+            Segment::Literal(text) => Segment::Literal(text.to_ascii_lowercase()),
+            Segment::Param(_) | Segment::Rest(_) => segment.clone(),
+        };
+        Self {
+            text: self.text.to_ascii_lowercase(),
+            segments: self.segments.iter().map(lower).collect(),
+        }
+    }
+
     /// The pattern without its parameter names. Patterns with equal shapes match the same paths
     /// with the same precedence.
     pub(crate) fn shape(&self) -> Vec<Option<&str>> {

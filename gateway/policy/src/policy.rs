@@ -25,6 +25,7 @@ use crate::path::AmbiguousPaths;
 pub use crate::plugin::{BUILTINS, Component, FormerComponent, FormerVersion, PluginSpec};
 use crate::problem_form::ProblemForm;
 use crate::upstream::Upstream;
+use crate::variants::Variants;
 
 #[allow(deprecated)]
 pub use crate::deprecated::{Counts, Matched};
@@ -49,6 +50,7 @@ pub struct PolicySet {
     /// authenticators and upstreams.
     pub files: Vec<PathBuf>,
     pub(crate) matcher: Matcher,
+    pub(crate) variants: Variants,
 }
 
 impl PolicySet {
@@ -58,8 +60,10 @@ impl PolicySet {
     /// path. `host` is the authority of the request.
     /// [`crate::matcher`] has the rules of precedence.
     pub fn route(&self, host: &str, method: &str, path: &str) -> Option<MatchedRoute<'_>> {
-        let index = self.matcher.find(host, method, path)?;
-        let route = self.routes.get(index)?;
+        let exact = self.matcher.find(host, method, path).and_then(|index| self.routes.get(index));
+        let variant =
+            self.variants.find(host, method, path, exact.map(|route| route.matcher_and_guard()));
+        let route = variant.and_then(|index| self.routes.get(index)).or(exact)?;
         let params = route.matcher.path.params(path);
         Some(MatchedRoute { route, params })
     }
@@ -120,6 +124,10 @@ impl Route {
     /// The guard for a request with this method. Safe methods are never guarded.
     pub fn guard_for(&self, method: &str) -> Option<&Guard> {
         self.guard.as_ref().filter(|_| !SAFE_METHODS.contains(&method))
+    }
+
+    pub(crate) fn matcher_and_guard(&self) -> (&RouteMatch, Option<&Guard>) {
+        (&self.matcher, self.guard.as_ref())
     }
 
     /// The current key rule. `None` for an unguarded route.

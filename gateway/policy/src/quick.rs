@@ -22,7 +22,8 @@ use crate::load::{LoadedConfig, assemble};
 use crate::upstream::parse_endpoint;
 
 /// The private ranges that containers and clusters use (RFC 1918, RFC 4193).
-const PRIVATE_NETWORKS: [&str; 4] = ["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7"];
+pub(crate) const PRIVATE_NETWORKS: [&str; 4] =
+    ["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7"];
 
 /// The options of `serve --upstream`.
 #[derive(Clone, Debug, Default)]
@@ -37,6 +38,15 @@ pub struct Quick {
     pub scope: Option<String>,
 }
 
+/// The limits of `serve --upstream`, written as in a policy file. `None` is the default.
+#[derive(Clone, Debug, Default)]
+pub struct QuickLimits {
+    /// The route's `upstream_timeout`.
+    pub upstream_timeout: Option<String>,
+    /// The route's `max_body`.
+    pub max_body: Option<String>,
+}
+
 /// Builds and validates the policy. Environment variables override its settings.
 pub fn quick(quick: &Quick, env: &Environment) -> Result<LoadedConfig, Problems> {
     quick_with_edition(quick, Edition::default(), env)
@@ -48,18 +58,28 @@ pub fn quick_with_edition(
     edition: Edition,
     env: &Environment,
 ) -> Result<LoadedConfig, Problems> {
-    let mut dict = document(quick);
+    quick_with_limits(quick, edition, &QuickLimits::default(), env)
+}
+
+/// As [`quick_with_edition`], with these limits.
+pub fn quick_with_limits(
+    quick: &Quick,
+    edition: Edition,
+    limits: &QuickLimits,
+    env: &Environment,
+) -> Result<LoadedConfig, Problems> {
+    let mut dict = document(quick, limits);
     dict.insert(edition::FIELD.to_owned(), edition.number().into());
     let source = SourceFile { place: Place::program(""), dict };
     assemble(vec![source], true, env, Vec::new(), Report::default())
 }
 
-fn document(quick: &Quick) -> Dict {
+fn document(quick: &Quick, limits: &QuickLimits) -> Dict {
     let text = |text: &str| Value::from(text);
     let mut document = table([
         ("upstream", table([("default", upstream(quick))]).into()),
         ("plugin", table([("client-key", plugin())]).into()),
-        ("route", Value::from(vec![route(quick)])),
+        ("route", Value::from(vec![route(quick, limits)])),
     ]);
     if let Some(address) = &quick.listen {
         document.insert("listener".to_owned(), table([("address", text(address))]).into());
@@ -84,22 +104,31 @@ fn plugin() -> Value {
     table([("component", "builtin:header-key".into()), ("config", config.into())]).into()
 }
 
-fn route(quick: &Quick) -> Value {
+fn route(quick: &Quick, limits: &QuickLimits) -> Value {
     let scope = match quick.scope.as_deref() {
         Some("shared") => "shared".into(),
         Some(header) => table([("header", header.into())]).into(),
         None => table([("header", "Authorization".into())]).into(),
     };
     let matching = table([("path", "/{*path}".into())]);
-    table([
+    let mut route = table([
         ("operation", "any".into()),
         ("match", matching.into()),
         ("upstream", "default".into()),
         ("key", Value::from(vec!["client-key"])),
         ("missing_key", "forward".into()),
         ("scope", scope),
-    ])
-    .into()
+    ]);
+    for (field, given) in
+        [("upstream_timeout", &limits.upstream_timeout), ("max_body", &limits.max_body)]
+    {
+        // A size may be a bare number.
+        let value = given
+            .as_deref()
+            .map(|text| text.parse::<u64>().map_or_else(|_| text.into(), Value::from));
+        route.extend(value.map(|value| (field.to_owned(), value)));
+    }
+    route.into()
 }
 
 fn table<const N: usize>(members: [(&str, Value); N]) -> Dict {

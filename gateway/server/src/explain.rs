@@ -146,6 +146,9 @@ pub async fn explain(
             untracked("no plugin found a key; missing_key = forward")
         }
         Err(NoKey::Unprotected(SAFE_METHOD)) => untracked("a safe method: passed through"),
+        Err(NoKey::Unprotected(_)) if guard.only_forms && explanation.plugins.is_empty() => {
+            untracked("not the submission of a form; only_forms = true")
+        }
         Err(NoKey::Unprotected(why)) => {
             KeyResult::Untracked(format!("forwarded without protection: {why}"))
         }
@@ -231,7 +234,8 @@ fn track(
     let derivation = match derivation_of(settings, rule, output, Compat::Current) {
         Ok(derivation) => derivation,
         Err(why @ DerivationError::NoScope(_)) if guard.forwards_without_scope() => {
-            return KeyResult::Untracked(format!("{why}; missing_key = forward"));
+            let field = if guard.missing_scope.is_some() { "missing_scope" } else { "missing_key" };
+            return KeyResult::Untracked(format!("{why}; {field} = forward"));
         }
         Err(why) => return KeyResult::Untracked(why.to_string()),
     };

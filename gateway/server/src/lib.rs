@@ -41,6 +41,7 @@ mod plugins;
 mod probe_table;
 mod problem;
 mod recording;
+pub mod refusals;
 mod reload;
 mod resolution;
 mod rollback_watch;

@@ -9,9 +9,9 @@ use oncegate_config::terminal::output;
 use oncegate_policy::{Edition, EditionDefault, Editions, Route};
 use oncegate_server::{Generation, epoch};
 
-use super::against;
 use super::failure::Failure;
 use super::load::load_all;
+use super::{against, openapi};
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
@@ -22,7 +22,10 @@ Examples:
       Say what the new policies change in how requests find their records. What a reload
       would refuse is an error here too.
   oncegate check --config new/ --against store
-      The same with what their store remembers, as every start does: before a roll-out, say.";
+      The same with what their store remembers, as every start does: before a roll-out, say.
+  oncegate check --config policies/ --openapi openapi.yaml
+      Also warn of writing operations that no guarded route covers, and of routes that match
+      no operation.";
 
 #[derive(Args)]
 pub(super) struct Check {
@@ -33,11 +36,18 @@ pub(super) struct Check {
     /// for what the store of the new policies remembers.
     #[arg(long, value_name = "PATH|URL|store")]
     against: Option<String>,
+    /// An OpenAPI document (3.0 or 3.1, JSON or YAML) to compare the routes with.
+    #[arg(long, value_name = "FILE")]
+    openapi: Option<PathBuf>,
+    #[arg(long, value_name = "URL", requires = "openapi", help = openapi::SERVER_HELP)]
+    server: Option<String>,
 }
 
 pub(super) async fn run(check: Check) -> Result<(), Failure> {
     let (settings, generation) = load_all(&check.config).await?;
     let policy = generation.policy();
+    let read = |file| openapi::read(file, check.server.as_deref()).map(|document| (file, document));
+    let document = check.openapi.as_deref().map(read).transpose()?;
     let mut rows = vec![
         ["OPERATION", "MATCH", "UPSTREAM", "KEY", "SCOPE", "KEPT", "EPOCH"].map(str::to_owned),
     ];
@@ -64,6 +74,9 @@ pub(super) async fn run(check: Check) -> Result<(), Failure> {
     }
     for note in edition_notes(&policy.editions) {
         writeln!(out, "note: {note}")?;
+    }
+    if let Some((file, document)) = &document {
+        openapi::compare(file, document, policy, &mut out)?;
     }
     if let Some(old) = &check.against {
         against::compare(old, &generation, &settings, &mut out).await?;

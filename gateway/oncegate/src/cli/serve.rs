@@ -5,7 +5,9 @@ use std::pin::pin;
 use std::time::Duration;
 
 use clap::Args;
-use oncegate_policy::{Edition, Environment, Quick, quick_with_edition};
+use oncegate_policy::{
+    Edition, Environment, Problem, Problems, Quick, QuickLimits, quick_with_limits,
+};
 use oncegate_server::{App, EarlierKeys, announce, ask_to_stop};
 
 use super::failure::Failure;
@@ -49,6 +51,12 @@ pub(super) struct Serve {
     /// line `edition = 2` instead.
     #[arg(long, value_name = "NUMBER", default_value_t, conflicts_with = "config")]
     edition: Edition,
+    /// Without files: how long the upstream may take to answer, such as 90s or 5m. The default is 30s.
+    #[arg(long, value_name = "DURATION", conflicts_with = "config")]
+    upstream_timeout: Option<String>,
+    /// Without files: the largest body of a request with a key, such as 16MiB. The default is 1MiB.
+    #[arg(long, value_name = "SIZE", conflicts_with = "config")]
+    max_body: Option<String>,
     /// Start although these policies find no record that earlier ones have made: retries of earlier
     /// keys then run again.
     #[arg(long)]
@@ -73,7 +81,11 @@ pub(super) async fn run(serve: Serve) -> Result<(), Failure> {
                 store: serve.store,
                 scope: serve.scope,
             };
-            (quick_with_edition(&quick, serve.edition, &Environment::of_process())?, None)
+            let limits =
+                QuickLimits { upstream_timeout: serve.upstream_timeout, max_body: serve.max_body };
+            let loaded =
+                quick_with_limits(&quick, serve.edition, &limits, &Environment::of_process());
+            (loaded.map_err(name_options)?, None)
         }
         (None, None) => {
             return Err(Failure::Invalid("one of --config and --upstream is needed".to_owned()));
@@ -90,6 +102,19 @@ pub(super) async fn run(serve: Serve) -> Result<(), Failure> {
     }
     app.run().await?;
     Ok(())
+}
+
+/// Names the options in place of the fields of the generated policy.
+fn name_options(problems: Problems) -> Problems {
+    let renamed = problems.iter().map(|problem| {
+        let field = match problem.field.as_str() {
+            "route[0].upstream_timeout" => "--upstream-timeout",
+            "route[0].max_body" => "--max-body",
+            other => other,
+        };
+        Problem { field: field.to_owned(), ..problem.clone() }
+    });
+    Problems::of(renamed.collect()).unwrap_or(problems)
 }
 
 async fn log_if_slow<T>(start: impl Future<Output = T>) -> T {

@@ -79,6 +79,17 @@ table! {
             default "reject";
             see "[Requests without a key](routing.md#requests-without-a-key)";
         },
+        /// The same for a request that lacks the header or the cookie of its scope, such as a sign-in.
+        "missing_scope" => missing_scope: MissingKey {
+            absent "refused; with a cookie, as `missing_key`";
+            example "forward";
+        },
+        /// With `true`, only HTML forms are guarded. Other bodies, and calls that a browser marks as those
+        /// of a script, are forwarded unprotected and counted.
+        "only_forms" => only_forms: bool { default false; },
+        /// With `true` you state that a retry has the same `Authorization` as its first attempt. It only
+        /// ends the warning about refreshed tokens.
+        "stable_scope" => stable_scope: bool { default false; },
         /// Whose keys they are: those of an authenticated caller, of a header's or a cookie's value, or
         /// shared by all clients.
         "scope" => scope: ScopeField {
@@ -241,6 +252,12 @@ table! {
         "methods" => methods: List<At<Method>> {
             absent "any";
             example ["POST"];
+        },
+        /// With `true`, a guarded route also takes its path in any letter case, and with or without a
+        /// final slash.
+        "variants" => variants: bool {
+            default false;
+            see "[Matching](routing.md#matching)";
         },
         /// The host that the client asks for, without port.
         "host" => host: Host {

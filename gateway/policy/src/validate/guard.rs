@@ -41,6 +41,10 @@ pub(super) fn guard(
         lists_methods: false,
         // Set below, so that an invalid scope does not hide other errors.
         scope: ScopeSource::Shared,
+        missing_scope: document.missing_scope.value(),
+        only_forms: document.only_forms.value,
+        // Set by the caller, which has the `match`.
+        matches_variants: false,
         fingerprint: fingerprint(document.fingerprint.value, report),
         // Set by the caller, which has the operation.
         overlap: Overlap::Unsaid,
@@ -77,7 +81,11 @@ pub(super) fn guard(
     for (field, note) in webhooks::advice(plugins, &guard, explicit) {
         report.warn(&place.member(field, place.origin.clone()), note);
     }
-    let scope = scope(document.scope, place, references, report)?;
+    let scope = scope(document.scope, document.stable_scope.value, place, references, report)?;
+    if guard.missing_scope.is_some() && !matches!(scope, ScopeSource::Header(_)) {
+        let field = place.member("missing_scope", place.origin.clone());
+        report.problem(&field, "needs a scope by a header or a cookie");
+    }
     let guard = Guard { scope, ..guard };
     kept_cookies::warn(&guard, place, references, report);
     let probe = super::probe::check(document.probe, &guard, upstream_timeout, references, report);
@@ -102,6 +110,7 @@ fn is_explicit(settle: &Field<SettleDocument>) -> bool {
 /// sends the same key.
 fn scope(
     field: Field<ScopeField>,
+    is_stable: bool,
     place: &Place,
     references: &References,
     report: &Report,
@@ -110,7 +119,7 @@ fn scope(
     let scope = references.scope(field.required(report, place, "scope", why)?, report)?;
     if let Some(name) = scope.value.header() {
         match name {
-            "authorization" => report.warn(
+            "authorization" if !is_stable => report.warn(
                 &scope.place,
                 "a refreshed token is another scope: a retry with it runs the operation again. Of a credential that is signed for each request (AWS, OAuth 1, Digest), only the name of the key or user counts, which is not secret. Use { auth = \"NAME\" } to authenticate callers",
             ),

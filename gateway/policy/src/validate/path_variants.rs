@@ -12,6 +12,7 @@ use super::cross_route::{CheckedRoute, share_endpoint};
 use crate::matcher::Matcher;
 use crate::pattern::{PathPattern, Segment};
 use crate::policy::Route;
+use crate::variants::Variants;
 
 /// The variants of a guarded route's path that an unguarded route matches.
 struct Gap<'a> {
@@ -25,6 +26,7 @@ pub(super) fn warn(routes: &[CheckedRoute], report: &Report) {
     let known: Vec<(&CheckedRoute, &Route)> =
         routes.iter().filter_map(|checked| Some((checked, checked.route.as_ref()?))).collect();
     let matcher = Matcher::new(known.iter().map(|(_, route)| &route.matcher));
+    let loose = Variants::new(known.iter().map(|(_, route)| route.matcher_and_guard()));
     let mut gaps: BTreeMap<usize, Vec<Gap<'_>>> = BTreeMap::new();
     for (checked, guarded) in known.iter().filter(|(_, route)| route.guard.is_some()) {
         let host = guarded.matcher.host.as_deref().unwrap_or("");
@@ -32,7 +34,9 @@ pub(super) fn warn(routes: &[CheckedRoute], report: &Report) {
         for path in variants(&guarded.matcher.path) {
             let Some(matched) = matcher.find(host, method, &path) else { continue };
             let unguarded = known[matched].1;
-            if unguarded.guard.is_some() || !share_endpoint(&unguarded.upstream, &guarded.upstream)
+            if unguarded.guard.is_some()
+                || loose.find(host, method, &path, Some(unguarded.matcher_and_guard())).is_some()
+                || !share_endpoint(&unguarded.upstream, &guarded.upstream)
             {
                 continue;
             }

@@ -44,6 +44,7 @@ pub(super) fn check(
 ) -> CheckedRoute {
     let At { value: mut document, place } = document;
     let guarded = is_guarded(&document, &place, report);
+    let matches_variants = matches_variants(&document, guarded, report);
     let operation = take(&mut document.operation).given();
     let matching = take(&mut document.matching).given();
     let matcher = matching.and_then(|matching| matcher(matching, guarded, report));
@@ -60,6 +61,7 @@ pub(super) fn check(
     if let (Some(Some(guard)), Some(operation)) = (&mut guard, &operation) {
         guard.overlap = overlap::check(overlap, &operation.value, guard, references, report);
         guard.lists_methods = matcher.as_ref().is_some_and(|at| !at.value.methods.is_empty());
+        guard.matches_variants = matches_variants;
         verify::check_route(guard, &place, references, report);
     }
     let route = build(&operation, &matcher, upstream, upstream_timeout, guard);
@@ -110,6 +112,15 @@ fn is_guarded(document: &RouteDocument, place: &Place, report: &Report) -> bool 
         return true;
     }
     has_plugins
+}
+
+fn matches_variants(document: &RouteDocument, guarded: bool, report: &Report) -> bool {
+    let Field::Given(At { value: matching, place }) = &document.matching else { return false };
+    if matching.variants.value && !guarded {
+        let rule = "needs `key`: only a guarded route takes other spellings of its path";
+        report.problem(&place.member("variants", place.origin.clone()), rule);
+    }
+    matching.variants.value
 }
 
 /// Returns `None` if any part is invalid, because a partial matcher could cause false clashes.

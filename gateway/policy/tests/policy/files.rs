@@ -124,14 +124,17 @@ fn a_directory_without_policy_and_a_policy_without_routes_are_refused() {
 #[test]
 fn what_is_not_text_or_too_large_is_refused() {
     let directory = tempfile::tempdir().expect("a directory");
-    fs::write(directory.path().join("a.toml"), [0xff, 0xfe]).expect("written");
+    fs::write(directory.path().join("a.toml"), b"#\n# caf\xe9").expect("written");
     fs::write(directory.path().join("b.toml"), vec![b'#'; (8 << 20) + 1]).expect("written");
     fs::create_dir(directory.path().join("c.toml")).expect("created");
     std::os::unix::fs::symlink("gone", directory.path().join("d.toml")).expect("linked");
     let message = load_directory(directory.path(), &[]).expect_err("refused");
     let message = relative(&message, directory.path());
     let lines: Vec<&str> = message.lines().collect();
-    assert_eq!(lines[0], "a.toml: must be UTF-8 text");
+    assert_eq!(
+        lines[0],
+        "a.toml: line 2, column 6: must be text in UTF-8 or UTF-16: save it as UTF-8"
+    );
     assert_eq!(lines[1], "b.toml: must have at most 8MiB");
     assert_eq!(lines[2], "c.toml: must be a file");
     assert!(lines[3].starts_with("d.toml: cannot be read: "), "{message}");

@@ -3,6 +3,7 @@
 mod contracts;
 mod cookies;
 mod editions;
+mod editors;
 mod examples;
 mod files;
 mod fuzz;
@@ -12,5 +13,6 @@ mod reference;
 mod routes;
 mod settings;
 mod spellings;
+mod starter;
 mod support;
 mod warnings;

@@ -10,6 +10,7 @@ mod fingerprint_parts;
 mod plugins;
 mod reads;
 mod scope;
+mod submission;
 #[cfg(test)]
 mod tests;
 

@@ -9,6 +9,7 @@ use oncegate_policy::{Guard, MissingKey, OnPluginError};
 use super::compat::Compat;
 use super::derivation::PluginOutput;
 use super::reads::{SAFE_METHOD, imposes_key, is_read};
+use super::submission::is_form_submission;
 use crate::exchange::context::Context;
 use crate::generation::Generation;
 use crate::problem::Problem;
@@ -48,6 +49,9 @@ pub(crate) async fn run_plugins(
     mut observe: impl FnMut(PluginCall<'_>) + Send,
 ) -> Result<PluginOutput, NoKey> {
     let is_read = is_read(guard, &view.method, &view.headers);
+    if guard.only_forms && !is_form_submission(&view.headers) {
+        return Err(NoKey::Unprotected("bypass"));
+    }
     for (position, name) in plugins.iter().enumerate() {
         let Some(plugin) = generation.plugin(name) else {
             tracing::error!(

@@ -3,6 +3,8 @@
 mod bad_config;
 mod check;
 mod explain;
+mod init;
+mod openapi;
 mod reload;
 mod restart;
 mod shadow;

@@ -22,8 +22,17 @@ fn serve_accepts_edition_only_without_a_policy_file() {
 }
 
 #[test]
+fn serve_names_the_option_whose_limit_is_invalid() {
+    for (option, value) in [("--upstream-timeout", "90"), ("--max-body", "1GiB")] {
+        let output = oncegate(&["serve", "--upstream", "http://127.0.0.1:9", option, value]);
+        assert_eq!(output.status.code(), Some(2));
+        assert!(text(&output.stderr).starts_with(&format!("{option}: must")), "{output:?}");
+    }
+}
+
+#[test]
 fn help_has_examples() {
-    for command in ["serve", "check", "explain", "demo", "keys"] {
+    for command in ["init", "openapi", "serve", "check", "explain", "demo", "keys"] {
         let output = oncegate(&[command, "--help"]);
         assert!(text(&output.stdout).contains("Examples:"), "{command}");
     }

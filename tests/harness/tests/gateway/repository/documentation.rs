@@ -60,8 +60,9 @@ fn the_policies_of_the_protocol_guides_can_be_copied() {
     }
 }
 
-const PAGES: [&str; 13] = [
+const PAGES: [&str; 14] = [
     "README.md",
+    "docs/guide/openapi.md",
     "docs/operations/deployment.md",
     "docs/reference/admin-api.md",
     "docs/operations/runbook.md",
@@ -152,6 +153,7 @@ impl Reader {
             fs::write(at(name), guests::header_key()).expect("written");
         }
         fs::write(at("requests.jsonl"), "{\"url\": \"/v1/orders?x=1\"}\n").expect("written");
+        fs::write(at("openapi.yaml"), include_str!("../policies/openapi.yaml")).expect("written");
         fs::write(at("answer.json"), "{}").expect("written");
         let binary = binary().display().to_string();
         let make = MAKE.replace("REPOSITORY", &repository().display().to_string());

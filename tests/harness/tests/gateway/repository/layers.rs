@@ -12,7 +12,7 @@ const LAYERS: [&[&str]; 7] = [
     &["core", "tls", "allocator"],
     &["config"],
     &["store", "policy", "plugin-host"],
-    &["http"],
+    &["http", "openapi"],
     &["server"],
     &["plugin-author"],
     &["oncegate", "events"],

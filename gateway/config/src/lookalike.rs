@@ -1,0 +1,48 @@
+//! Names characters that look like syntax and are not. They come with text that is copied from a web
+//! page, a chat or a word processor, and an editor does not show them.
+
+const SPACE: &str = "replace it with a plain space";
+const QUOTE: &str = "replace it with a straight quote";
+
+/// What the character is, and what to do about it.
+fn describe(character: char) -> Option<String> {
+    let (name, remedy) = match character {
+        '\u{a0}' | '\u{2007}' | '\u{202f}' => ("a no-break space", SPACE),
+        '\u{2000}'..='\u{200a}' | '\u{205f}' | '\u{3000}' => ("a typographic space", SPACE),
+        '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}' => {
+            ("an invisible character", "remove it")
+        }
+        '\u{2018}'..='\u{201f}' | '«' | '»' => ("a curly quote", QUOTE),
+        '\u{2010}'..='\u{2015}' | '\u{2212}' => ("a typographic dash", "replace it with `-`"),
+        _ => return None,
+    };
+    Some(format!("{name} (U+{:04X}): {remedy}", u32::from(character)))
+}
+
+/// The cause of a syntax error at this line and column, if the line has such a character. A parser may
+/// notice the damage one line later, so the line before counts too.
+pub(crate) fn cause_at(text: &str, line: usize, column: usize) -> Option<String> {
+    let found_in = |number: usize| {
+        let source = text.split('\n').nth(number.checked_sub(1)?)?;
+        let at_error = source.chars().nth(column.saturating_sub(1)).filter(|_| number == line);
+        let code = source.split('#').next().unwrap_or_default();
+        let cause = at_error.into_iter().chain(code.chars()).find_map(describe)?;
+        Some(format!("Line {number} has {cause}"))
+    };
+    found_in(line).or_else(|| found_in(line.saturating_sub(1)))
+}
+
+/// The cause of an error whose field or message quotes such a character, also as `\u{a0}`.
+pub(crate) fn cause_in(message: &str) -> Option<String> {
+    let unescaped = message
+        .split("\\u{")
+        .skip(1)
+        .filter_map(|rest| char::from_u32(u32::from_str_radix(rest.split('}').next()?, 16).ok()?));
+    message.chars().chain(unescaped).find_map(describe)
+}
+
+/// The cause, if a text begins or ends with such a character. YAML reads `“text”` without an error,
+/// with the quotes as part of the text.
+pub fn at_either_end(text: &str) -> Option<String> {
+    text.chars().next().into_iter().chain(text.chars().next_back()).find_map(describe)
+}

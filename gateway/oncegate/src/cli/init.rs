@@ -1,0 +1,197 @@
+//! `oncegate init`: writes a first policy. What the options leave open is asked on a terminal.
+
+mod questions;
+
+use std::fs::{OpenOptions, Permissions};
+use std::io::{self, IsTerminal, Write as _};
+use std::net::SocketAddr;
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use base64::Engine as _;
+use clap::Args;
+use oncegate_config::terminal::{output, print_stderr};
+use oncegate_policy::starter::{Api, Caller, Kind, Starter, Write, parse_sender, parse_upstream};
+
+use self::questions::{API, CALLER, SENDER, UPSTREAM, confirm};
+use super::failure::Failure;
+use super::openapi;
+
+/// A policy with a secret is for its owner alone.
+const PRIVATE: u32 = 0o600;
+
+pub(super) const EXAMPLES: &str = "\
+Examples:
+  oncegate init
+      Answer three questions, and get oncegate.toml.
+  oncegate init --upstream http://127.0.0.1:8000 --api forms --caller cookie:csrftoken
+      Guard the forms of a Django site against double clicks.
+  oncegate init --upstream http://127.0.0.1:3000 --api forms,json:/api --caller authorization,cookie:session
+      Forms for browsers, and Idempotency-Key for the API below /api.
+  oncegate init --upstream http://127.0.0.1:9001 --openapi openapi.yaml --caller header:X-Api-Key
+      One route in shadow mode for each writing operation of the document.";
+
+#[derive(Args)]
+pub(super) struct Init {
+    /// Your application, as http://host:port.
+    #[arg(long, value_name = "URL")]
+    upstream: Option<String>,
+    /// The kinds of API, with commas between them: json (clients send Idempotency-Key), forms, webhooks,
+    /// graphql, mcp, or grpc alone. KIND:/PATH says where one is. The defaults are /webhooks, /graphql,
+    /// /mcp, and / for the others; beside forms, json is at /api.
+    #[arg(long, value_name = "KINDS", conflicts_with = "openapi")]
+    api: Option<String>,
+    /// What identifies a caller: `authorization` (a token that does not change between retries),
+    /// header:NAME, cookie:NAME, a header and a cookie with a comma between them, or `anyone` if all
+    /// callers may see each other's answers. Webhooks need none.
+    #[arg(long, value_name = "CALLER")]
+    caller: Option<String>,
+    /// Who sends the webhooks: standard (Standard Webhooks and Svix; the default), github, paypal,
+    /// shopify, slack, square or stripe.
+    #[arg(long, value_name = "SENDER")]
+    sender: Option<String>,
+    /// An OpenAPI document. Each of its writing operations gets a route in shadow mode.
+    #[arg(long, value_name = "FILE")]
+    openapi: Option<PathBuf>,
+    #[arg(long, value_name = "URL", requires = "openapi", help = openapi::SERVER_HELP)]
+    server: Option<String>,
+    /// Where the gateway listens, if not at 127.0.0.1:8080.
+    #[arg(long, value_name = "ADDRESS")]
+    listen: Option<SocketAddr>,
+    /// The policy file to write; `-` is standard output.
+    #[arg(short, long, value_name = "FILE", default_value = "oncegate.toml")]
+    output: PathBuf,
+    /// Replace the file if it exists.
+    #[arg(long)]
+    force: bool,
+}
+
+pub(super) fn run(init: &Init) -> Result<(), Failure> {
+    let can_ask = io::stdin().is_terminal() && io::stderr().is_terminal();
+    let (file, is_printed) = (&init.output, init.output == Path::new("-"));
+    if !is_printed && file.extension().is_none_or(|ending| ending != "toml") {
+        return Err(Failure::Invalid("--output: must end with .toml, or be `-`".to_owned()));
+    }
+    let exists = !is_printed && file.symlink_metadata().is_ok();
+    let replaces =
+        init.force || exists && can_ask && confirm(&format!("{file:?} exists. Replace it?"))?;
+    if exists && !replaces {
+        let rule =
+            "exists, and is unchanged: name another file with --output, or replace it with --force";
+        return Err(Failure::Invalid(format!("{}: {rule}", file.display())));
+    }
+    let starter = starter(init, can_ask)?;
+    let mut key = [0; 32];
+    getrandom::fill(&mut key).map_err(|error| anyhow::anyhow!("no random numbers: {error}"))?;
+    let key = base64::engine::general_purpose::STANDARD.encode(key);
+    let policy = starter.policy(&key).map_err(Failure::Invalid)?;
+    let mut out = output();
+    if is_printed {
+        return Ok(out.write_all(policy.as_bytes())?);
+    }
+    save(file, &policy, replaces, starter.has_secret())
+        .with_context(|| format!("{} cannot be written", file.display()))?;
+
+    let (config, listen) = (shell_word(file), starter.listen.map(|address| address.to_string()));
+    writeln!(out, "Wrote {config}. Start the gateway:\n\n  oncegate serve --config {config}\n")?;
+    let listen = listen.as_deref().unwrap_or("127.0.0.1:8080");
+    writeln!(out, "Then send your clients to {listen} instead of {}.", starter.upstream)?;
+    if starter.operations.is_some() {
+        writeln!(
+            out,
+            "The routes are in shadow mode. After some traffic, run `oncegate shadow report`."
+        )?;
+    }
+    if starter.has_secret() {
+        writeln!(out, "The file holds an encryption key, so only you can read it.")?;
+    }
+    Ok(())
+}
+
+fn starter(init: &Init, can_ask: bool) -> Result<Starter, Failure> {
+    let api = init.api.as_deref().or(init.openapi.as_ref().map(|_| "json"));
+    let is_only_webhooks = |api: &Api| api.is_only(Kind::Webhooks);
+    if !can_ask {
+        let needs_caller =
+            !api.and_then(|api| api.parse().ok()).is_some_and(|api| is_only_webhooks(&api));
+        let options = [
+            (&UPSTREAM, init.upstream.is_none()),
+            (&API, api.is_none()),
+            (&CALLER, init.caller.is_none() && needs_caller),
+        ];
+        let missing = options.into_iter().filter(|(_, is_missing)| *is_missing);
+        let lines: Vec<String> = missing.map(|(question, _)| question.missing()).collect();
+        if !lines.is_empty() {
+            return Err(Failure::Invalid(lines.join("\n")));
+        }
+    }
+    let operations =
+        init.openapi.as_deref().map(|file| writes(file, init.server.as_deref())).transpose()?;
+    let upstream = UPSTREAM.answer(init.upstream.as_deref(), parse_upstream)?;
+    let kinds: Api = API.answer(api, str::parse)?;
+    // Somebody who has given `--api` is not asked for what has a default.
+    let sender = match (kinds.has(Kind::Webhooks), init.sender.as_deref()) {
+        (false, Some(_)) => {
+            return Err(Failure::Invalid("--sender: needs `webhooks` in --api".to_owned()));
+        }
+        (true, None) if api.is_none() => None,
+        (_, given) => given.or(Some("standard")),
+    };
+    let sender = SENDER.answer(sender, parse_sender)?;
+    let caller = match is_only_webhooks(&kinds) && init.caller.is_none() {
+        true => Caller::default(),
+        false => CALLER.answer(init.caller.as_deref(), str::parse)?,
+    };
+    Ok(Starter { upstream, listen: init.listen, api: kinds, caller, sender, operations })
+}
+
+/// The writing operations of a document for which there can be a route.
+fn writes(file: &Path, server: Option<&str>) -> Result<Vec<Write>, Failure> {
+    let document = openapi::read(file, server)?;
+    let file = file.display();
+    for warning in &document.warnings {
+        print_stderr(format_args!("warning: {file}: {warning}"));
+    }
+    let mut writes = Vec::new();
+    for operation in document.operations.iter().filter(|operation| operation.is_write()) {
+        match &operation.pattern {
+            Ok(path) => {
+                let unnamed = || format!("{} {path}", operation.method.to_ascii_lowercase());
+                let name = operation.id.clone().unwrap_or_else(unnamed);
+                writes.push(Write { name, method: operation.method.clone(), path: path.clone() });
+            }
+            Err(rule) => {
+                print_stderr(format_args!("warning: {file}: {operation} gets no route: {rule}"))
+            }
+        }
+    }
+    match writes.is_empty() {
+        true => Err(Failure::Invalid(format!("{file}: has no writing operation to guard"))),
+        false => Ok(writes),
+    }
+}
+
+fn save(path: &Path, policy: &str, replaces: bool, is_secret: bool) -> io::Result<()> {
+    let mut options = OpenOptions::new();
+    // `create_new` also protects a file that has appeared during the questions.
+    options.write(true).create(true).truncate(true).create_new(!replaces);
+    if is_secret {
+        options.mode(PRIVATE);
+    }
+    let mut file = options.open(path)?;
+    if is_secret && file.metadata()?.is_file() {
+        file.set_permissions(Permissions::from_mode(PRIVATE))?;
+    }
+    file.write_all(policy.as_bytes())
+}
+
+/// The path as one argument of a shell command.
+fn shell_word(path: &Path) -> String {
+    let text = path.display().to_string();
+    let text = if text.starts_with('-') { format!("./{text}") } else { text };
+    match text.bytes().all(|b| b.is_ascii_alphanumeric() || b"/._-".contains(&b)) {
+        true => text,
+        false => format!("'{}'", text.replace('\'', r"'\''")),
+    }
+}

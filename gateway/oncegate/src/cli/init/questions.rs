@@ -1,0 +1,107 @@
+//! The questions of `oncegate init`. They go to standard error, so that the policy can go to standard
+//! output.
+
+use std::io::{self, BufRead as _, Read as _, Write as _};
+
+use oncegate_config::terminal::print_stderr;
+
+use crate::cli::failure::Failure;
+
+/// The longest line that a terminal delivers.
+const ANSWER_BYTES_MAX: u64 = 4096;
+
+pub(super) struct Question {
+    /// The option that answers it.
+    option: &'static str,
+    text: &'static str,
+    example: &'static str,
+    /// Whether an empty answer takes the example.
+    has_default: bool,
+}
+
+pub(super) const UPSTREAM: Question = Question {
+    option: "--upstream",
+    text: "Where does your application listen?",
+    example: "http://127.0.0.1:3000",
+    has_default: false,
+};
+
+pub(super) const API: Question = Question {
+    option: "--api",
+    text: "\
+What kind of API is it? Separate several with commas. KIND:/PATH names another path.
+  json      clients send the header Idempotency-Key (all paths; beside forms: /api)
+  forms     browsers send HTML forms (all paths)
+  webhooks  another service delivers events (/webhooks)
+  graphql   GraphQL mutations (/graphql)
+  grpc      gRPC calls with the metadata idempotency-key
+  mcp       the tools of an MCP server (/mcp)",
+    example: "json",
+    has_default: true,
+};
+
+pub(super) const SENDER: Question = Question {
+    option: "--sender",
+    text: "\
+Who sends the webhooks?
+  standard (Standard Webhooks and Svix), github, paypal, shopify, slack, square or stripe",
+    example: "standard",
+    has_default: true,
+};
+
+/// It has no default: a wrong answer gives one caller the answers of another.
+pub(super) const CALLER: Question = Question {
+    option: "--caller",
+    text: "\
+What identifies a caller? A header and a cookie may be combined, with a comma.
+  authorization  the header Authorization, with a token that does not change between retries
+  header:NAME    another header, such as header:X-Api-Key
+  cookie:NAME    a cookie that a browser has before it signs in, such as cookie:csrftoken
+  anyone         nobody signs in, and callers may see each other's answers",
+    example: "authorization",
+    has_default: false,
+};
+
+impl Question {
+    /// The error for a missing option when nobody can be asked.
+    pub(super) fn missing(&self) -> String {
+        let Self { option, example, .. } = self;
+        format!("{option}: is required without a terminal, as in `{option} {example}`")
+    }
+
+    /// Reads the option's value. Without one, asks until the answer is valid.
+    pub(super) fn answer<T>(
+        &self,
+        given: Option<&str>,
+        parse: impl Fn(&str) -> Result<T, String>,
+    ) -> Result<T, Failure> {
+        if let Some(given) = given {
+            return parse(given)
+                .map_err(|rule| Failure::Invalid(format!("{}: {rule}", self.option)));
+        }
+        let hint = if self.has_default { "default" } else { "for example" };
+        print_stderr(format_args!("\n{}", self.text));
+        loop {
+            let line = read_line(&format!("({hint}: {}) > ", self.example))?;
+            match parse(if line.is_empty() && self.has_default { self.example } else { &line }) {
+                Ok(answer) => return Ok(answer),
+                Err(rule) => print_stderr(format_args!("{}: {rule}", self.option)),
+            }
+        }
+    }
+}
+
+/// Anything but yes is no.
+pub(super) fn confirm(question: &str) -> Result<bool, Failure> {
+    let answer = read_line(&format!("{question} [y/N] "))?;
+    Ok(["y", "yes"].contains(&answer.to_ascii_lowercase().as_str()))
+}
+
+fn read_line(prompt: &str) -> Result<String, Failure> {
+    io::stderr().write_all(prompt.as_bytes())?;
+    let mut line = Vec::new();
+    match io::stdin().lock().take(ANSWER_BYTES_MAX).read_until(b'\n', &mut line)? {
+        0 => Err(Failure::Invalid("\nthe input has ended: nothing was written".to_owned())),
+        _ => Ok(String::from_utf8_lossy(&line).trim().to_owned()),
+    }
+}

@@ -1,0 +1,65 @@
+//! `match.variants`: a guarded route also takes its path in another letter case, and with or without
+//! a final slash. Express, ASP.NET and others treat these as one path.
+//!
+//! Such a route takes only requests that would pass unguarded or have no route. So the setting never
+//! moves a request away from its records.
+
+use crate::guard::Guard;
+use crate::matcher::{Matcher, RouteMatch};
+use crate::method::SAFE_METHODS;
+use crate::pattern::{PathPattern, Segment};
+
+/// The routes that have the setting, with their patterns in lower case.
+#[derive(Debug, Default)]
+pub(crate) struct Variants {
+    matcher: Matcher,
+    /// For each route of the matcher: its index among all routes, and its [`fixed_segments`].
+    routes: Vec<(usize, usize)>,
+}
+
+impl Variants {
+    /// `routes` gives each route's matcher and guard.
+    pub(crate) fn new<'r>(
+        routes: impl Iterator<Item = (&'r RouteMatch, Option<&'r Guard>)>,
+    ) -> Self {
+        let (folded, routes): (Vec<RouteMatch>, _) = routes
+            .enumerate()
+            .filter(|(_, (_, guard))| guard.is_some_and(|guard| guard.matches_variants))
+            .map(|(index, (matcher, _))| {
+                let folded = RouteMatch { path: matcher.path.in_lower_case(), ..matcher.clone() };
+                (folded, (index, fixed_segments(&matcher.path)))
+            })
+            .unzip();
+        Self { matcher: Matcher::new(folded.iter()), routes }
+    }
+
+    /// The index of the route that takes this request instead of `exact`, which matches it as it is.
+    pub(crate) fn find(
+        &self,
+        host: &str,
+        method: &str,
+        path: &str,
+        exact: Option<(&RouteMatch, Option<&Guard>)>,
+    ) -> Option<usize> {
+        let is_guarded = exact.is_some_and(|(_, guard)| guard.is_some());
+        if self.routes.is_empty() || is_guarded || SAFE_METHODS.contains(&method) {
+            return None;
+        }
+        let folded = path.to_ascii_lowercase();
+        let toggled = folded.strip_suffix('/').map_or_else(|| format!("{folded}/"), str::to_owned);
+        let found = [toggled, folded]
+            .into_iter()
+            .filter_map(|path| self.routes.get(self.matcher.find(host, method, &path)?));
+        // An unguarded route that is at least as specific is an exception that the operator has made.
+        let least = exact.map_or(0, |(matcher, _)| fixed_segments(&matcher.path) + 1);
+        found
+            .filter(|(_, fixed)| *fixed >= least)
+            .max_by_key(|(_, fixed)| *fixed)
+            .map(|(index, _)| *index)
+    }
+}
+
+/// The number of segments before `{*rest}`.
+fn fixed_segments(pattern: &PathPattern) -> usize {
+    pattern.segments().iter().filter(|segment| !matches!(segment, Segment::Rest(_))).count()
+}
