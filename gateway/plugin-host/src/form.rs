@@ -1,13 +1,13 @@
 //! Parses the fields of a form, URL-encoded or multipart.
 //!
-//! Only a well-formed form with UTF-8 names has fields. Browsers and servers may accept more; here
+//! Only a well-formed form has fields. Browsers and servers may accept more; here
 //! the caller then falls back to the raw bytes.
 
 use bytes::Bytes;
 use mime::Mime;
 use percent_encoding::percent_decode;
 
-use crate::multipart;
+use crate::{disposition, multipart};
 
 /// Header lines that one part of a multipart form may have.
 const PART_HEADERS_MAX: usize = 16;
@@ -20,6 +20,8 @@ pub(crate) struct Field {
     pub(crate) head: Option<Bytes>,
     /// Decoded, or the content of a part.
     pub(crate) value: Bytes,
+    /// Whether 0.2.0 and earlier could not parse this field, and so found no form at all.
+    pub(crate) is_unknown_to_0_2: bool,
 }
 
 /// The fields in order, if the body is a form by its `Content-Type`.
@@ -57,7 +59,7 @@ fn urlencoded(body: &[u8]) -> Option<Vec<Field>> {
     given
         .map(|(name, value)| {
             let name = String::from_utf8(name).ok()?;
-            Some(Field { name, head: None, value: value.into() })
+            Some(Field { name, head: None, value: value.into(), is_unknown_to_0_2: false })
         })
         .collect()
 }
@@ -71,16 +73,24 @@ fn part_field(body: &Bytes, part: &[u8]) -> Option<Field> {
     };
     let mut dispositions =
         headers.iter().filter(|header| header.name.eq_ignore_ascii_case("content-disposition"));
-    let name = name_of(dispositions.next()?.value)?;
+    let disposition = dispositions.next()?.value;
+    let name = name_by_0_2(disposition);
+    let is_unknown_to_0_2 = name.is_none();
+    let name = name.or_else(|| disposition::field_name(disposition))?;
     if dispositions.next().is_some() {
         return None;
     }
     let (head, value) = part.split_at(length);
-    Some(Field { name, head: Some(body.slice_ref(head)), value: body.slice_ref(value) })
+    Some(Field {
+        name,
+        head: Some(body.slice_ref(head)),
+        value: body.slice_ref(value),
+        is_unknown_to_0_2,
+    })
 }
 
-/// The `name` of `form-data; name="f"; filename="x"`.
-fn name_of(disposition: &[u8]) -> Option<String> {
+/// The field name as 0.2.0 finds it. Stored records depend on where this fails, so never change it.
+fn name_by_0_2(disposition: &[u8]) -> Option<String> {
     let text = std::str::from_utf8(disposition).ok()?;
     let (kind, parameters) = text.split_once(';')?;
     // An escaped quote is read in two ways by different servers.

@@ -33,6 +33,7 @@ mod decision;
 mod decompress;
 mod decompress_stream;
 mod deprecated;
+mod disposition;
 mod edits;
 mod engine;
 mod environment;

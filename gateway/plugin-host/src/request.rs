@@ -78,6 +78,8 @@ pub struct BodyCache {
     pub(crate) content: Content,
     /// See [`Request::body_was_read`].
     pub(crate) was_read: AtomicBool,
+    /// See [`Request::as_read_by_0_2`].
+    is_read_by_0_2: bool,
 }
 
 /// What [`Request::body`] holds (see `view`).
@@ -143,7 +145,45 @@ impl Request {
             body: self.body.clone(),
             packed: self.packed.clone(),
             trace_id: self.trace_id,
-            cache: BodyCache::of(self.cache.content),
+            cache: BodyCache {
+                is_read_by_0_2: self.cache.is_read_by_0_2,
+                ..BodyCache::of(self.cache.content)
+            },
+        }
+    }
+
+    /// The same request as 0.2.0 and earlier parse it, to find their records.
+    #[must_use]
+    pub fn as_read_by_0_2(&self) -> Self {
+        let mut request = self.with_route(&self.route);
+        request.cache.is_read_by_0_2 = true;
+        request
+    }
+
+    /// Whether the body is a form that 0.2.0 could not parse.
+    pub fn has_form_unknown_to_0_2(&self) -> bool {
+        let kind = self.content_type().and_then(|kind| kind.get(.."multipart/".len()));
+        kind.is_some_and(|kind| kind.eq_ignore_ascii_case("multipart/"))
+            && self.form().is_some_and(|fields| fields.iter().any(|field| field.is_unknown_to_0_2))
+    }
+
+    /// A sentence for the client, if a plugin has tried to parse the body and that failed.
+    pub fn body_error(&self) -> Option<&'static str> {
+        let json = self.cache.json.get().and_then(|json| json.as_ref().err());
+        let is_no_form = self.cache.form.get().is_some_and(Option::is_none);
+        match json {
+            _ if self.body.is_empty() => None,
+            Some(JsonError::NotJson) => Some(match self.body[..] {
+                [0xef, 0xbb, 0xbf, ..] | [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => {
+                    "The body begins with a byte order mark. Send the JSON as UTF-8 without one."
+                }
+                _ => "The body cannot be read as JSON.",
+            }),
+            Some(JsonError::DuplicateName) => {
+                Some("An object in the JSON body has a member twice.")
+            }
+            Some(JsonError::TooDeep) => Some("The JSON body is nested too deeply."),
+            None => is_no_form.then_some("The body cannot be read as a form."),
         }
     }
 
@@ -201,7 +241,11 @@ impl Request {
 
     /// The fields of a form; `None` if the body is not a form.
     pub(crate) fn form(&self) -> Option<&[Field]> {
-        let read = || form::fields(self.content_type()?, &self.body);
+        let is_hidden = |field: &Field| field.is_unknown_to_0_2 && self.cache.is_read_by_0_2;
+        let read = || {
+            let fields = form::fields(self.content_type()?, &self.body)?;
+            (!fields.iter().any(is_hidden)).then_some(fields)
+        };
         self.cache.form.get_or_init(read).as_deref()
     }
 

@@ -1,18 +1,38 @@
-//! Loads the 0.1.0 versions of built-in plugins that have changed since, to find their records.
+//! Loads the earlier versions of built-in plugins that have changed since, to find their records.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
+use oncegate_built_in::Frozen;
 use oncegate_plugin_host::{Host, LoadError, Plugin, PluginSource, Wasi};
 use oncegate_policy::{Component, PluginSpec};
 use serde_json::{Map, Value};
 
-/// `None` if the plugin decides as it did in 0.1.0, or 0.1.0 would have refused its configuration.
-pub(crate) async fn load(host: &Host, spec: &PluginSpec) -> Result<Option<Arc<Plugin>>, LoadError> {
-    let Component::Builtin(name) = &spec.component else { return Ok(None) };
-    let Some(frozen) = oncegate_built_in::frozen(name) else { return Ok(None) };
-    let mut config: Map<String, Value> =
-        serde_json::from_str(&spec.config_json).unwrap_or_default();
+/// The earlier versions of one plugin. `None` if the plugin decides as it did in that release, or
+/// the release would have refused its configuration.
+#[derive(Default)]
+pub(crate) struct FrozenPlugins {
+    pub(crate) of_0_1: Option<Arc<Plugin>>,
+    pub(crate) of_0_2: Option<Arc<Plugin>>,
+}
+
+pub(crate) async fn load(host: &Host, spec: &PluginSpec) -> Result<FrozenPlugins, LoadError> {
+    let Component::Builtin(name) = &spec.component else { return Ok(FrozenPlugins::default()) };
+    let config: Map<String, Value> = serde_json::from_str(&spec.config_json).unwrap_or_default();
+    let of_0_2 = oncegate_built_in::frozen_0_2(name, config.get("style").and_then(Value::as_str));
+    Ok(FrozenPlugins {
+        of_0_1: load_one(host, spec, oncegate_built_in::frozen(name), config.clone()).await?,
+        of_0_2: load_one(host, spec, of_0_2, config).await?,
+    })
+}
+
+async fn load_one(
+    host: &Host,
+    spec: &PluginSpec,
+    frozen: Option<Frozen>,
+    mut config: Map<String, Value>,
+) -> Result<Option<Arc<Plugin>>, LoadError> {
+    let Some(frozen) = frozen else { return Ok(None) };
     // Settings that were added to the policy after the upgrade.
     config.retain(|setting, _| frozen.settings.contains(&setting.as_str()));
     let source = PluginSource {

@@ -18,7 +18,7 @@ use oncegate_policy::{
 use crate::auth::Authenticator;
 use crate::auth::webhook::Verifier;
 use crate::fingerprint::secret_mark;
-use crate::frozen;
+use crate::frozen::{self, FrozenPlugins};
 
 /// The previous fingerprint secret, or `None` if there was none.
 pub(crate) struct FormerSecret(pub(crate) Option<Vec<u8>>);
@@ -37,8 +37,8 @@ pub struct Generation {
     pub(crate) former_secret: Option<FormerSecret>,
     auths: HashMap<String, Authenticator>,
     plugins: HashMap<String, Arc<Plugin>>,
-    /// The 0.1.0 versions of the plugins that have changed since.
-    frozen_plugins: HashMap<String, Arc<Plugin>>,
+    /// The earlier versions of the plugins that have changed since.
+    frozen_plugins: HashMap<String, FrozenPlugins>,
     /// The plugins that use a webhook's id as the key.
     webhook_plugins: HashSet<String>,
     /// By plugin name.
@@ -60,7 +60,7 @@ impl Generation {
             match load_plugin(host, spec, &secrets).await {
                 Ok((plugin, frozen)) => {
                     plugins.insert(spec.name.clone(), plugin);
-                    frozen_plugins.extend(frozen.map(|frozen| (spec.name.clone(), frozen)));
+                    frozen_plugins.insert(spec.name.clone(), frozen);
                 }
                 Err(rule) => {
                     problems.push(problem(
@@ -189,7 +189,11 @@ impl Generation {
     }
 
     pub(crate) fn frozen_plugin(&self, name: &str) -> Option<&Arc<Plugin>> {
-        self.frozen_plugins.get(name)
+        self.frozen_plugins.get(name)?.of_0_1.as_ref()
+    }
+
+    pub(crate) fn plugin_of_0_2(&self, name: &str) -> Option<&Arc<Plugin>> {
+        self.frozen_plugins.get(name)?.of_0_2.as_ref()
     }
 
     pub(crate) fn reads_webhook_ids(&self, name: &str) -> bool {
@@ -279,12 +283,12 @@ fn plugin_secrets(loaded: &LoadedConfig) -> BTreeMap<String, Vec<u8>> {
     named.map(|(name, secret)| (name.clone(), secret.expose().as_bytes().to_vec())).collect()
 }
 
-/// The plugin, and its [frozen] version if it has one.
+/// The plugin, and its [frozen] versions.
 async fn load_plugin(
     host: &Host,
     spec: &PluginSpec,
     secrets: &Arc<BTreeMap<String, Vec<u8>>>,
-) -> Result<(Arc<Plugin>, Option<Arc<Plugin>>), String> {
+) -> Result<(Arc<Plugin>, FrozenPlugins), String> {
     let bytes =
         match &spec.component {
             Component::Builtin(name) => Bytes::from_static(oncegate_built_in::component(name)?),

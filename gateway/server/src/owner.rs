@@ -13,6 +13,8 @@ const OPERATION_BYTES: usize = 4;
 const DERIVED: &[u8] = b"drvd";
 const NARROWED_DERIVED: &[u8] = b"drvn";
 const NARROWED_SENT: &[u8] = b"sntn";
+const SUPERSEDED_DERIVED: &[u8] = b"drvs";
+const SUPERSEDED_SENT: &[u8] = b"snts";
 /// The length of the suffix for [`Mark::SearchedAs`]. Among a million records of an operation, one
 /// search in a million finds a wrong one.
 const SEARCH_BYTES: usize = 5;
@@ -26,6 +28,8 @@ pub(crate) enum Mark {
     Derived,
     /// The caller's scope is narrower than in 0.2.0, and the execution has a record under both.
     Narrowed { is_derived: bool },
+    /// The record is held only for gateways of 0.2.0. The execution has another by today's rule.
+    Superseded { is_derived: bool },
     /// A webhook, whose identity includes its endpoint. Holds the identity that a search by id gives.
     SearchedAs(Identity),
 }
@@ -42,6 +46,8 @@ pub(crate) fn marked(
         Mark::Derived => DERIVED,
         Mark::Narrowed { is_derived: true } => NARROWED_DERIVED,
         Mark::Narrowed { is_derived: false } => NARROWED_SENT,
+        Mark::Superseded { is_derived: true } => SUPERSEDED_DERIVED,
+        Mark::Superseded { is_derived: false } => SUPERSEDED_SENT,
         Mark::SearchedAs(identity) => &identity.0[..SEARCH_BYTES],
     };
     let from = bits.len() - end.len();
@@ -51,11 +57,16 @@ pub(crate) fn marked(
 
 /// Whether a plugin made the key. Records of 0.1.0 do not say so.
 pub(crate) fn is_derived(owner: &OwnerToken) -> bool {
-    owner.0.ends_with(DERIVED) || owner.0.ends_with(NARROWED_DERIVED)
+    [DERIVED, NARROWED_DERIVED, SUPERSEDED_DERIVED].iter().any(|end| owner.0.ends_with(end))
 }
 
+/// A superseded record counts too, because its mark may have replaced this one.
 pub(crate) fn is_narrowed(owner: &OwnerToken) -> bool {
-    owner.0.ends_with(NARROWED_SENT) || owner.0.ends_with(NARROWED_DERIVED)
+    owner.0.ends_with(NARROWED_SENT) || owner.0.ends_with(NARROWED_DERIVED) || is_superseded(owner)
+}
+
+pub(crate) fn is_superseded(owner: &OwnerToken) -> bool {
+    owner.0.ends_with(SUPERSEDED_SENT) || owner.0.ends_with(SUPERSEDED_DERIVED)
 }
 
 pub(crate) fn is_searched_as(owner: &OwnerToken, identity: &Identity) -> bool {
@@ -95,6 +106,8 @@ mod tests {
             (Mark::Derived, b"drvd", (true, false, false)),
             (Mark::Narrowed { is_derived: true }, b"drvn", (true, true, false)),
             (Mark::Narrowed { is_derived: false }, b"sntn", (false, true, false)),
+            (Mark::Superseded { is_derived: true }, b"drvs", (true, true, false)),
+            (Mark::Superseded { is_derived: false }, b"snts", (false, true, false)),
             (Mark::SearchedAs(identity), &[9; 5], (false, false, true)),
         ] {
             let token = marked(OwnerToken([7; 16]), &pay, &mark);

@@ -24,7 +24,7 @@ pub const COMPONENTS: &[(&str, &[u8])] = components![
     "mcp",
 ];
 
-/// A built-in plugin as release 0.1.0 had it. The gateway runs it to find the records of that release.
+/// A built-in plugin as an earlier release had it. The gateway runs it to find the records of that release.
 #[derive(Clone, Copy, Debug)]
 pub struct Frozen {
     /// The component, from `plugins/frozen`.
@@ -42,6 +42,21 @@ pub fn frozen(name: &str) -> Option<Frozen> {
         }),
         "webhook-id" => Some(Frozen {
             component: include_bytes!("../../frozen/0.1.0/webhook-id.wasm"),
+            settings: &["style", "required", "scope", "retention_ms"],
+        }),
+        _ => None,
+    }
+}
+
+/// `builtin:NAME` of release 0.2.0, if that gave other keys than today's with this `style`.
+pub fn frozen_0_2(name: &str, style: Option<&str>) -> Option<Frozen> {
+    match (name, style) {
+        ("graphql", _) => Some(Frozen {
+            component: include_bytes!("../../frozen/0.2.0/graphql.wasm"),
+            settings: &["variables", "mutations", "required", "scope", "retention_ms"],
+        }),
+        ("webhook-id", Some("shopify-event")) => Some(Frozen {
+            component: include_bytes!("../../frozen/0.2.0/webhook-id.wasm"),
             settings: &["style", "required", "scope", "retention_ms"],
         }),
         _ => None,

@@ -4,8 +4,8 @@
 //! path, say. It only names the sources; the gateway finds their values, frames and hashes them.
 
 use oncegate_plugin_sdk::{
-    Config, Decision, KeySource, Manifest, Part, Plugin, Problem, Tracking, bad_request, export,
-    manifest, tracking, words,
+    Config, Decision, EmptyValues, KeySource, Manifest, Part, Plugin, Problem, Tracking,
+    bad_request, export, manifest, tracking, words,
 };
 
 /// What may be set, with its defaults.
@@ -20,6 +20,7 @@ struct Composite {
     /// Whether a request that lacks a source of the key or the scope is refused: no, it has no
     /// key here.
     required: bool,
+    empty: EmptyValues,
     /// How long the record should be kept: as the route says.
     retention_ms: Option<u64>,
 }
@@ -31,6 +32,7 @@ impl Composite {
         let scope = words::list(&mut config, "scope");
         let fingerprint = words::list(&mut config, "fingerprint");
         let required = config.boolean("required").unwrap_or(false);
+        let empty = EmptyValues::read(&mut config);
         let retention_ms = config.number("retention_ms");
         let is_constant = |part: &Part| matches!(part, Part::Text(_) | Part::Method | Part::Route);
         if key.iter().all(is_constant) {
@@ -44,7 +46,7 @@ impl Composite {
             config.problem("/retention_ms", "must be at least 1");
         }
         config.finish()?;
-        Ok(Self { key, scope, fingerprint, required, retention_ms })
+        Ok(Self { key, scope, fingerprint, required, empty, retention_ms })
     }
 
     /// The decision, given which parts the request lacks. A scope that is absent would be
@@ -77,7 +79,8 @@ impl Plugin for Composite {
     }
 
     fn derive(&self) -> Result<Decision, String> {
-        Ok(self.decide(words::is_absent))
+        let is_empty = self.empty.leave_no_key(&self.key);
+        Ok(self.decide(|part| is_empty || words::is_absent(part)))
     }
 }
 

@@ -25,7 +25,9 @@ impl Plugin for Fingerprint {
     }
 
     fn derive(&self) -> Result<Decision, String> {
-        Ok(decide(&self.0, words::is_absent))
+        let Settings { parts, absent, empty, .. } = &self.0;
+        let is_empty = *absent != Absent::Include && empty.leave_no_key(parts);
+        Ok(decide(&self.0, |part| is_empty || words::is_absent(part)))
     }
 }
 

@@ -1,7 +1,7 @@
 //! The configuration of this plugin.
 
 use oncegate_plugin_sdk::words::{self, NOT_A_POINTER, is_pointer};
-use oncegate_plugin_sdk::{Bounds, Config, Part, Problem};
+use oncegate_plugin_sdk::{Bounds, Config, EmptyValues, Part, Problem};
 
 /// What may be set, with its defaults.
 #[derive(Debug, PartialEq)]
@@ -10,6 +10,7 @@ pub(crate) struct Settings {
     pub(crate) parts: Vec<Part>,
     /// What to do when a part that was asked for by name is not there: pass.
     pub(crate) absent: Absent,
+    pub(crate) empty: EmptyValues,
     pub(crate) bounds: Bounds,
 }
 
@@ -32,13 +33,14 @@ impl Settings {
         let words = config.texts("parts").unwrap_or_default();
         let ignore = config.texts("ignore").unwrap_or_default();
         let absent = config.text("absent");
+        let empty = EmptyValues::read(&mut config);
         let bounds = Bounds::read(&mut config);
 
         let parts = read_parts(&mut config, &words, &ignore);
         check_ignore(&mut config, &words, &ignore);
         let absent = read_absent(&mut config, absent.as_deref());
         config.finish()?;
-        Ok(Self { parts, absent, bounds })
+        Ok(Self { parts, absent, empty, bounds })
     }
 }
 

@@ -1,6 +1,7 @@
 //! What a request asks a GraphQL server for, as far as it says so.
 
-use crate::document::{self, Kind};
+use crate::document::{self, Kind, Operation};
+use crate::inline::{self, Inline};
 
 /// One operation, as it stands in the body.
 #[derive(Debug, Default)]
@@ -35,8 +36,8 @@ pub(crate) enum Intent {
 impl Asked {
     /// `mutations` are the names that the policy lists.
     pub(crate) fn intent(&self, mutations: &[String]) -> Intent {
-        if let Some(text) = &self.text {
-            return self.running(text);
+        if self.text.is_some() {
+            return self.intent_of_text();
         }
         let mut names = [&self.name, &self.id, &self.hash].into_iter().flatten();
         if names.any(|name| mutations.iter().any(|pattern| fits(pattern, name))) {
@@ -51,13 +52,22 @@ impl Asked {
         }
     }
 
-    /// Of several operations in one document the named one runs.
-    fn running(&self, text: &str) -> Intent {
-        let operations = document::operations(text);
-        let running = match &self.name {
-            Some(name) => operations.iter().find(|operation| operation.name == Some(name)),
-            None => operations.first(),
-        };
+    /// The values in the text of the operation that runs.
+    pub(crate) fn inline(&self) -> Option<Inline> {
+        inline::read(self.running()?.rest)
+    }
+
+    /// Of several operations in one document the named one runs. An empty name is no name.
+    fn running(&self) -> Option<Operation<'_>> {
+        let mut operations = document::operations(self.text.as_ref()?).into_iter();
+        match self.name.as_deref() {
+            None | Some("") => operations.next(),
+            name => operations.find(|operation| operation.name == name),
+        }
+    }
+
+    fn intent_of_text(&self) -> Intent {
+        let running = self.running();
         match running.map(|operation| operation.kind) {
             Some(Kind::Query) => Intent::Read("a GraphQL query changes nothing"),
             Some(Kind::Subscription) => Intent::Read("a GraphQL subscription"),

@@ -14,6 +14,8 @@ pub(crate) enum Kind {
 pub(crate) struct Operation<'a> {
     pub(crate) kind: Kind,
     pub(crate) name: Option<&'a str>,
+    /// The rest of the document after its keyword.
+    pub(crate) rest: &'a str,
 }
 
 /// The operations in order. Of what is not a document, whatever looks like one.
@@ -38,7 +40,7 @@ pub(crate) fn operations(document: &str) -> Vec<Operation<'_>> {
         match first {
             '{' | '(' | '[' => {
                 if depth == 0 && first == '{' && !std::mem::take(&mut has_head) {
-                    found.push(Operation { kind: Kind::Query, name: None });
+                    found.push(Operation { kind: Kind::Query, name: None, rest });
                 }
                 is_name_next = false;
                 depth += 1;
@@ -52,7 +54,7 @@ pub(crate) fn operations(document: &str) -> Vec<Operation<'_>> {
                 } else if !has_head {
                     has_head = true;
                     if let Some(kind) = kind(token) {
-                        found.push(Operation { kind, name: None });
+                        found.push(Operation { kind, name: None, rest });
                         is_name_next = true;
                     }
                 }
@@ -73,7 +75,7 @@ fn kind(word: &str) -> Option<Kind> {
 }
 
 /// Of the string that begins here, with its quotes.
-fn string_length(text: &str) -> usize {
+pub(crate) fn string_length(text: &str) -> usize {
     let (quote, escape) = match text.starts_with("\"\"\"") {
         true => ("\"\"\"", "\\\"\"\""),
         false => ("\"", "\\"),

@@ -1,20 +1,22 @@
 //! A key from the name and the variables of a GraphQL mutation.
 //!
 //! All of GraphQL goes through one path with POST. Queries change nothing and are let through;
-//! mutations are one operation each, told apart by their name and what they are given. The text of
-//! the mutation is no part of the key: a client that is built anew sends it with other spaces.
+//! mutations are one operation each, told apart by their name and what they are given. Of the text
+//! only the [`inline`] values count: a client that is built anew sends it with other spaces.
 //!
 //! A client may send the hash of the text in its place, and the text when that did not work. Both
 //! are one operation, so they have one key, and fit one record by that hash.
 
 mod asked;
 mod document;
+mod inline;
 
 use asked::{Asked, Intent};
+use inline::Inline;
 use oncegate_plugin_sdk::words::{self, NOT_A_POINTER, is_pointer};
 use oncegate_plugin_sdk::{
-    Bounds, Config, Decision, KeySource, Manifest, Part, Plugin, Problem, Tracking, bad_request,
-    body, export, manifest, or, tools, tracking,
+    Bounds, Config, Decision, EmptyValues, KeySource, Manifest, Part, Plugin, Problem, Tracking,
+    bad_request, body, export, manifest, or, tools, tracking,
 };
 
 /// Relay's compiler lets no mutation have another name.
@@ -71,9 +73,15 @@ impl GraphQl {
         is_absent: impl Fn(&Part) -> bool,
     ) -> Decision {
         let intent = asked.intent(&self.mutations);
+        // Named variables identify a mutation, whatever else it is given.
+        let may_have_inline = matches!(intent, Intent::Mutation(_)) && self.variables.is_empty();
+        let inline = may_have_inline.then(|| asked.inline()).flatten();
         let name = match &intent {
             Intent::Read(why) => return Decision::Bypass((*why).into()),
             Intent::Nothing => None,
+            Intent::Mutation(None) if matches!(inline, Some(Inline::Keys(_))) => {
+                Some(String::new())
+            }
             Intent::Mutation(name) => name.clone(),
             Intent::Listed | Intent::Unknown => {
                 [&asked.name, &asked.id, &asked.hash].into_iter().flatten().next().cloned()
@@ -90,12 +98,26 @@ impl GraphQl {
             (_, Some(text), hash) => {
                 let is_short = text.len() <= TEXT_BYTES_MAX;
                 let hash = hash.clone().or_else(|| is_short.then(|| digest(text)));
-                self.with_text(&name, asked, hash)
+                let tracking = self.with_text(&name, asked, hash.as_deref());
+                match inline.zip(hash) {
+                    None => tracking,
+                    Some((inline, hash)) => Tracking {
+                        key: inline_key(&name, asked, &inline, &hash, digest),
+                        attributes: vec![differs_from_0_2()],
+                        ..tracking
+                    },
+                }
             }
             (Intent::Unknown, None, Some(hash)) => Tracking {
                 fingerprint: by_hash(hash),
                 attributes: persisted("unknown"),
-                ..tracking(KeySource::Derived(self.key(&name, "document")))
+                ..tracking(KeySource::Derived(self.key_or_hash(&name, hash)))
+            },
+            (_, None, Some(hash)) if self.variables.is_empty() => Tracking {
+                fingerprint: by_hash(hash),
+                // The key is that of 0.2.0, but that release looks for another earlier record.
+                attributes: [persisted("mutation"), vec![differs_from_0_2()]].concat(),
+                ..tracking(KeySource::Derived(self.key_or_hash(&name, hash)))
             },
             (_, None, Some(hash)) => Tracking {
                 fingerprint: [by_hash(hash), vec![or()]].concat(),
@@ -112,15 +134,15 @@ impl GraphQl {
 
     /// A record is compared as the route says. One of a request without the text has its hash
     /// only; where the client uses hashes at all, new records are made like that.
-    fn with_text(&self, name: &str, asked: &Asked, hash: Option<String>) -> Tracking {
+    fn with_text(&self, name: &str, asked: &Asked, hash: Option<&str>) -> Tracking {
         let key = match asked.is_long {
             true => self.key_or_persisted(name),
             false => self.key(name, "document"),
         };
         let fingerprint = match hash {
             None => Vec::new(),
-            Some(hash) if asked.hash.is_some() => [by_hash(&hash), vec![or()]].concat(),
-            Some(hash) => [vec![or()], by_hash(&hash)].concat(),
+            Some(hash) if asked.hash.is_some() => [by_hash(hash), vec![or()]].concat(),
+            Some(hash) => [vec![or()], by_hash(hash)].concat(),
         };
         Tracking { fingerprint, ..tracking(KeySource::Derived(key)) }
     }
@@ -133,6 +155,14 @@ impl GraphQl {
             false => parts.extend(self.variables.iter().cloned()),
         }
         parts
+    }
+
+    /// A hash does not show whether its text has inline values, so both records are looked for.
+    fn key_or_hash(&self, name: &str, hash: &str) -> Vec<Part> {
+        match self.variables.is_empty() {
+            true => [self.key(name, "document"), vec![or()], hash_key(name, hash)].concat(),
+            false => self.key(name, "document"),
+        }
     }
 
     /// Where no text was seen, the key was another one once.
@@ -159,10 +189,42 @@ impl GraphQl {
     }
 }
 
+/// The key of a mutation with inline values. If the client uses hashes, its retry may have nothing
+/// else, so the hash makes the key. Either kind of request also finds the record of the other.
+fn inline_key(
+    name: &str,
+    asked: &Asked,
+    inline: &Inline,
+    hash: &str,
+    digest: impl Fn(&str) -> String,
+) -> KeySource {
+    let (how, text, variables) = match inline {
+        Inline::Values(values) => ("values", values, "/variables"),
+        // No request has a value there. With a pointer in the key, the body is compared as JSON.
+        Inline::Keys(keys) => ("directive", keys, "/query/-"),
+    };
+    let mut by_text: Vec<Part> =
+        ["graphql", how, name, &digest(text)].map(|text| Part::Text(text.into())).into();
+    by_text.push(Part::JsonPointer(variables.into()));
+    KeySource::Derived(match asked.hash {
+        Some(_) => [hash_key(name, hash), vec![or()], by_text].concat(),
+        None => [by_text, vec![or()], hash_key(name, hash)].concat(),
+    })
+}
+
+fn hash_key(name: &str, hash: &str) -> Vec<Part> {
+    [by_hash(hash), vec![Part::Text("hash".into()), Part::Text(name.into())]].concat()
+}
+
 /// What is equal whether or not the text is there.
 fn by_hash(hash: &str) -> Vec<Part> {
     let hash = Part::Text(hash.to_ascii_lowercase());
     vec![Part::Text("graphql".into()), hash, Part::JsonPointer("/variables".into())]
+}
+
+/// Tells the gateway to run this plugin's version of 0.2.0 too, and to use its records.
+fn differs_from_0_2() -> (String, String) {
+    ("key-since".into(), "0.3.0".into())
 }
 
 /// Tells the gateway to look whether the server knew the document.
@@ -233,7 +295,8 @@ impl Plugin for GraphQl {
             }
         }
         let digest = |text: &str| tools::hex(&tools::sha256(text.as_bytes()));
-        Ok(self.decide(&asked, digest, words::is_absent))
+        let is_empty = EmptyValues::default().leave_no_key(&self.variables);
+        Ok(self.decide(&asked, digest, |part| is_empty || words::is_absent(part)))
     }
 }
 
@@ -291,11 +354,9 @@ mod tests {
             (key("document", "/variables"), [by_hash("ab"), vec![or()]].concat())
         );
         let listed = tracked(r#"{"mutations":["Pay"]}"#, &asked(Some("Pay"), None, Some("ab")));
-        let before = [vec![or()], key("persisted", "/variables")].concat();
-        assert_eq!(listed.0, [key("document", "/variables"), before].concat());
-        assert_eq!(listed.1, with_both.1);
-        let unknown = tracked("{}", &asked(Some("Pay"), None, Some("ab")));
-        assert_eq!(unknown, (key("document", "/variables"), by_hash("ab")));
+        let either = [key("document", "/variables"), vec![or()], hash_key("Pay", "ab")].concat();
+        assert_eq!(listed, (either, by_hash("ab")));
+        assert_eq!(tracked("{}", &asked(Some("Pay"), None, Some("ab"))), listed);
     }
 
     #[test]

@@ -6,8 +6,8 @@
 
 use oncegate_plugin_sdk::words::{self, NOT_A_POINTER, is_pointer};
 use oncegate_plugin_sdk::{
-    Bounds, Config, Decision, KeySource, Manifest, Part, Plugin, Problem, bad_request, export,
-    manifest, track,
+    Bounds, Config, Decision, EmptyValues, KeySource, Manifest, Part, Plugin, Problem, bad_request,
+    export, manifest, track,
 };
 
 /// What may be set, with its defaults.
@@ -19,6 +19,7 @@ struct JsonFields {
     optional: Vec<Part>,
     /// Whether a request without a key is refused: no, it has no key here.
     required: bool,
+    empty: EmptyValues,
     bounds: Bounds,
 }
 
@@ -28,6 +29,7 @@ impl JsonFields {
         let fields = pointers(&mut config, "fields");
         let optional = pointers(&mut config, "optional");
         let required = config.boolean("required").unwrap_or(false);
+        let empty = EmptyValues::read(&mut config);
         let bounds = Bounds::read(&mut config);
         if fields.is_empty() {
             config.problem("/fields", "at least one field is needed: no field is one key for all");
@@ -36,7 +38,7 @@ impl JsonFields {
             config.problem("/optional", "must not name a field that /fields names");
         }
         config.finish()?;
-        Ok(Self { fields, optional, required, bounds })
+        Ok(Self { fields, optional, required, empty, bounds })
     }
 
     /// The decision, given which parts the request lacks.
@@ -45,6 +47,10 @@ impl JsonFields {
             let parts = self.fields.iter().chain(&self.optional).cloned().collect();
             return self.bounds.apply(track(KeySource::Derived(parts)), is_absent);
         }
+        self.without_key()
+    }
+
+    fn without_key(&self) -> Decision {
         if self.required {
             let detail = "the body lacks a field that identifies this operation";
             return bad_request("key-missing", detail);
@@ -74,6 +80,9 @@ impl Plugin for JsonFields {
     }
 
     fn derive(&self) -> Result<Decision, String> {
+        if self.empty.leave_no_key(&self.fields) {
+            return Ok(self.without_key());
+        }
         Ok(self.decide(words::is_absent))
     }
 }

@@ -94,6 +94,7 @@ pub mod bindings {
 }
 mod bounds;
 mod config;
+mod empty;
 pub mod lists;
 mod once;
 #[cfg(feature = "protocol")]
@@ -110,6 +111,7 @@ pub use bindings::oncegate::plugin::types::{
 pub use bindings::oncegate::plugin::{answer, body, log, request, tools};
 pub use bounds::{Bounds, no_scope};
 pub use config::Config;
+pub use empty::EmptyValues;
 pub use lists::{json_list, json_set};
 #[doc(hidden)]
 pub use once::Once;

@@ -30,12 +30,14 @@ fn part(kind: &str, at: &str, each: &[&str]) -> Part {
 
 /// Where the list of such a part is; `None` if the argument is not one.
 pub(crate) fn at(argument: &str) -> Option<String> {
-    if words::is_pointer(argument) {
+    if argument.is_empty() || words::is_pointer(argument) {
         return Some(argument.to_owned());
     }
     // As the configuration is read: another type would bring another parser into every plugin.
     let Ok(Value::Array(pointers)) = serde_json::from_str(argument) else { return None };
-    let is_pointer = |value: &Value| value.as_str().is_some_and(words::is_pointer);
+    // The empty pointer is the whole body, or the whole element.
+    let is_pointer =
+        |value: &Value| value.as_str().is_some_and(|at| at.is_empty() || words::is_pointer(at));
     let first = pointers.first()?.as_str()?;
     pointers.iter().all(is_pointer).then(|| first.to_owned())
 }
@@ -57,6 +59,8 @@ mod tests {
         assert_eq!(json_set("/lines", &[]), other("/lines"));
         assert_eq!(json_set("/lines", &["/sku", "/n"]), other(r#"["/lines","/sku","/n"]"#));
         assert_eq!(at_of(&json_list("/lines", &["/sku"])).as_deref(), Some("/lines"));
+        assert_eq!(at_of(&json_set("", &["/id"])).as_deref(), Some(""));
+        assert_eq!(at_of(&json_set("", &[])).as_deref(), Some(""));
         assert_eq!(at("[]"), None);
         assert_eq!(at(r#"["/lines","sku"]"#), None);
     }

@@ -80,7 +80,10 @@ pub fn asked(parts: &[Part]) -> String {
         Part::QueryParam(name) => Some(format!("the query parameter {name}")),
         Part::JsonPointer(pointer) => Some(format!("{pointer} in the JSON body")),
         Part::FormField(name) => Some(format!("the form field {name}")),
-        Part::Other(_) => lists::at_of(part).map(|at| format!("{at} in the JSON body")),
+        Part::Other(_) => lists::at_of(part).map(|at| match at.as_str() {
+            "" => "a JSON list as the body".into(),
+            at => format!("{at} in the JSON body"),
+        }),
         Part::Text(_)
         | Part::Bytes(_)
         | Part::Method

@@ -8,8 +8,8 @@ mod sender;
 
 use oncegate_plugin_sdk::words;
 use oncegate_plugin_sdk::{
-    Bounds, Config, Decision, KeySource, Manifest, Part, Plugin, Problem, Tracking, bad_request,
-    body, export, manifest, request, tracking,
+    Bounds, Config, Decision, EmptyValues, KeySource, Manifest, Part, Plugin, Problem, Tracking,
+    bad_request, body, export, manifest, request, tracking,
 };
 use sender::{Id, SENDERS, Sender};
 
@@ -99,9 +99,19 @@ fn id(line: &[u8]) -> Option<String> {
     (fits && id.bytes().all(|byte| byte.is_ascii_graphic() || byte == b' ')).then(|| id.into())
 }
 
-/// Slack asks once whether an endpoint is its receiver's. That is no event, and has no id.
-fn is_question() -> bool {
-    body::json("/type").is_ok_and(|kind| kind.as_deref() == Some(r#""url_verification""#))
+/// Only Slack's events have an id. Returns the reason to forward another message of this `type`,
+/// such as `app_rate_limited`. Unless an id is `required`, the next plugin may find a key for it.
+fn slack_notice(kind: &str, required: bool) -> Option<&'static str> {
+    match kind {
+        r#""url_verification""# => Some("Slack verifies the URL"),
+        r#""event_callback""# => None,
+        _ => required.then_some("a message of Slack that is no event"),
+    }
+}
+
+/// An empty id would be the id of every message.
+fn is_absent_or_empty(id: &Part) -> bool {
+    words::is_absent(id) || EmptyValues::default().leave_no_key(std::slice::from_ref(id))
 }
 
 impl Plugin for WebhookId {
@@ -120,13 +130,24 @@ impl Plugin for WebhookId {
                 let (name, lines) = sent.next().unwrap_or_default();
                 self.by_header(name, &lines)
             }
-            Id::Member(pointer) => self.by_member(pointer, words::is_absent),
+            Id::Member(pointer) => self.by_member(pointer, is_absent_or_empty),
         };
-        if !matches!(decision, Decision::Track(_)) && self.sender.style == "slack" && is_question()
+        if !matches!(decision, Decision::Track(_))
+            && self.sender.style == "slack"
+            && let Ok(Some(kind)) = body::json("/type")
+            && let Some(reason) = slack_notice(&kind, self.required)
         {
-            return Ok(Decision::Bypass("Slack verifies the URL".into()));
+            return Ok(Decision::Bypass(reason.into()));
         }
-        Ok(self.scoped(decision, &request::authority(), words::is_absent))
+        let mut decision = self.scoped(decision, &request::authority(), words::is_absent);
+        if let Decision::Track(tracking) = &mut decision
+            && let Some(topic) = self.sender.topic().filter(|topic| !words::is_absent(topic))
+        {
+            tracking.scope.push(topic);
+            // The gateway then also holds the record that 0.2.0 uses.
+            tracking.attributes.push(("key-since".into(), "0.3.0".into()));
+        }
+        Ok(decision)
     }
 }
 

@@ -67,6 +67,12 @@ impl Sender {
         }
     }
 
+    /// What tells messages with one id apart. One action of a Shopify merchant has one event id,
+    /// and can cause a message under each of several topics.
+    pub(crate) fn topic(&self) -> Option<Part> {
+        (self.style == "shopify-event").then(|| Part::Header("x-shopify-topic".into()))
+    }
+
     /// What is the same in every delivery of one message.
     pub(crate) fn fingerprint(&self) -> Vec<Part> {
         match self.id {

@@ -25,7 +25,12 @@ pub(super) async fn record(
 ) -> Result<(Identity, Record), Rejection> {
     for identity in identities {
         if let Some(record) = gateway.store.peek(identity).await.map_err(|error| failed(&error))? {
-            return Ok((*identity, record));
+            // For a webhook, the scan finds the record that decides.
+            if !owner::is_superseded(&record.claim.owner)
+                || !has_endpoint_in_scope(generation, route)
+            {
+                return Ok((*identity, record));
+            }
         }
     }
     let no_record = Rejection::NoRecord(identities[0]);

@@ -6,7 +6,7 @@
 //! | what differs | when | listed in |
 //! |---|---|---|
 //! | the route's key rule | during its `overlap` | [`outputs`] |
-//! | the plugins' output | a plugin names an earlier one, or 0.1.0 had another | [`outputs`] |
+//! | the plugins' output | a plugin names an earlier one, or a release had another ([`superseded`]) | [`outputs`] |
 //! | the secret | `secrets.fingerprint_former` is set | [`candidates`] |
 //! | the release that read the request | always | [`candidates`] |
 //! | a trailing slash in the path | one route matches both paths | here |
@@ -25,6 +25,7 @@ mod candidates;
 pub(super) mod conflict;
 mod outputs;
 mod plan;
+mod superseded;
 #[cfg(test)]
 mod tests;
 

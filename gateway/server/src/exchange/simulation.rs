@@ -588,6 +588,7 @@ impl Fixture {
             fingerprint: Fingerprint { version: 1, digest: [7; 32] },
             access: Access::Owner,
             had_other_key: false,
+            superseded: None,
             scope: [0; 16],
             retention: Duration::from_secs(24 * 3600),
         };

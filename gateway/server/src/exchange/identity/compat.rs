@@ -8,7 +8,7 @@ pub(crate) enum Compat {
     /// says, and does not separate sent keys from derived ones.
     V0_1,
     /// Cuts the name of a signing key at its first separator, and leaves the secret of OAuth 1
-    /// `PLAINTEXT` out of the scope.
+    /// `PLAINTEXT` out of the scope. Also files the requests of `lookup::superseded` differently.
     V0_2,
     /// This release.
     Current,

@@ -52,6 +52,7 @@ pub(crate) async fn run_plugins(
     if guard.only_forms && !is_form_submission(&view.headers) {
         return Err(NoKey::Unprotected("bypass"));
     }
+    let mut body_error = None;
     for (position, name) in plugins.iter().enumerate() {
         let Some(plugin) = generation.plugin(name) else {
             tracing::error!(
@@ -63,9 +64,11 @@ pub(crate) async fn run_plugins(
         };
         let (plugin, view) = match release {
             Compat::V0_1 => (generation.frozen_plugin(name).unwrap_or(plugin), Arc::clone(view)),
-            Compat::V0_2 | Compat::Current => {
+            Compat::V0_2 => {
+                let plugin = generation.plugin_of_0_2(name).unwrap_or(plugin);
                 (plugin, plugin.manifest().view(view, guard.max_body))
             }
+            Compat::Current => (plugin, plugin.manifest().view(view, guard.max_body)),
         };
         let began = Instant::now();
         let mut result = plugin.derive_or_fail(&view).await;
@@ -80,9 +83,11 @@ pub(crate) async fn run_plugins(
             Ok(Decision::Track(tracking)) => {
                 return Ok(PluginOutput { plugin: position, tracking, view });
             }
-            Ok(Decision::Pass) => {}
+            Ok(Decision::Pass) => body_error = body_error.or(view.body_error()),
             Ok(Decision::Bypass(_)) => return Err(NoKey::Unprotected("bypass")),
-            Ok(Decision::Reject(refusal)) => return Err(NoKey::Rejected(Problem::from(refusal))),
+            Ok(Decision::Reject(refusal)) => {
+                return Err(NoKey::Rejected(with_cause(refusal.into(), view.body_error())));
+            }
             Err(error) => match guard.on_plugin_error {
                 // Do not try the next plugin after an overload. A retry may get this plugin's key,
                 // and the operation would have two keys.
@@ -97,7 +102,8 @@ pub(crate) async fn run_plugins(
     Err(match guard.missing_key {
         MissingKey::Reject | MissingKey::Forward if is_read => NoKey::Unprotected(SAFE_METHOD),
         MissingKey::Reject => {
-            NoKey::Refused(Problem::key_missing(&expected_sources(generation, plugins)))
+            let problem = Problem::key_missing(&expected_sources(generation, plugins));
+            NoKey::Refused(with_cause(problem, body_error))
         }
         MissingKey::Forward => NoKey::Unprotected("missing-key"),
     })
@@ -127,6 +133,14 @@ pub(crate) async fn run_plugins_and_record(
         }
     };
     run_plugins(&context.generation, context.guard(), plugins, view, Compat::Current, observe).await
+}
+
+/// A key may be missing because the body that holds it cannot be parsed. The client is told so.
+fn with_cause(mut problem: Problem, body_error: Option<&str>) -> Problem {
+    if let (Problem::KeyMissing(detail), Some(cause)) = (&mut problem, body_error) {
+        *detail = format!("{cause} {detail}");
+    }
+    problem
 }
 
 /// Where these plugins look for a key, according to their manifests.

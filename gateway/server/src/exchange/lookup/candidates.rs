@@ -6,6 +6,7 @@ use oncegate_policy::{Guard, KeyRule, Overlap};
 
 use super::outputs::{RuleOutput, RuleOutputs, Source};
 use super::plan::{Access, Plan, PlannedRecord};
+use super::superseded::relies_on_forwarded_key;
 use crate::exchange::context::Context;
 use crate::exchange::identity::{
     Compat, Derivation, DerivationError, DerivationSettings, NoKey, PluginOutput, ScopeBasis,
@@ -34,6 +35,8 @@ pub(super) struct Candidates {
     replaces_unsettled: bool,
     /// The identity of a webhook without its endpoint. Operators search by it.
     searched_as: Option<Identity>,
+    /// Whether 0.2.0 must not use superseded records for which it would forward another key.
+    locks_superseded: bool,
 }
 
 /// One identity, and how to use it.
@@ -169,7 +172,12 @@ impl Candidates {
         let RuleOutput { rule, output, source } = rule_output;
         for derived in derivations {
             match derived.and_then(|one| candidate(context, settings, *rule, output, one)) {
-                Ok(new) => {
+                Ok(mut new) => {
+                    if *source == Source::Superseded {
+                        let is_derived = new.is_derived;
+                        new.planned.superseded = Some(Mark::Superseded { is_derived });
+                        self.locks_superseded = relies_on_forwarded_key(context.guard());
+                    }
                     if is_current_secret && new.release == Compat::Current {
                         self.set_primary(context, rule_output, new.planned.identity);
                     }
@@ -205,8 +213,13 @@ impl Candidates {
         let at = at.unwrap_or(0);
         let is_derived = self.list[at].is_derived;
         let planned = |one: &Candidate| {
-            let had_other_key = one.release == Compat::V0_1 && one.key != key;
-            PlannedRecord { had_other_key, ..one.planned }
+            let is_earlier = one.release == Compat::V0_1 || one.planned.superseded.is_some();
+            let had_other_key = is_earlier && one.key != key;
+            let mut planned = PlannedRecord { had_other_key, ..one.planned };
+            if self.locks_superseded && planned.is_superseded_with_other_key() {
+                planned.lock();
+            }
+            planned
         };
         let mut before: Vec<PlannedRecord> = self.list.iter().map(planned).collect();
         let after = before.split_off(at + 1);
@@ -231,6 +244,7 @@ impl Candidates {
             Some(old) if old.strategy < new.strategy => *old = new,
             Some(old) if new.strategy == Strategy::Reserve => {
                 old.planned.retention = new.planned.retention;
+                old.planned.superseded = old.planned.superseded.and(new.planned.superseded);
             }
             Some(_) => {}
         }
@@ -244,10 +258,10 @@ impl Candidates {
                 self.primary = Some(identity);
                 self.replaces_unsettled = replaces_unsettled(context, *rule, output);
             }
-            Source::Alternative if is_webhook(context, *rule, output) => {
+            Source::Alternative | Source::Superseded if is_webhook(context, *rule, output) => {
                 self.searched_as = Some(identity);
             }
-            Source::Alternative | Source::Frozen => {}
+            Source::Alternative | Source::Superseded | Source::Frozen => {}
         }
     }
 }
@@ -299,7 +313,10 @@ fn with_earlier_releases(
         Ok(ReleaseDerivation { release, derivation, strategy, access })
     };
     let look_first = Strategy::LookFirst(RecordFilter::Any);
-    let strategy = if *source == Source::Plugins { Strategy::Reserve } else { look_first };
+    let strategy = match source {
+        Source::Plugins | Source::Superseded => Strategy::Reserve,
+        Source::Alternative | Source::Frozen => look_first,
+    };
     let (release, access) = (Compat::Current, Access::Owner);
     let mut today = match current {
         Ok(derivation) => ReleaseDerivation { release, derivation, strategy, access },
@@ -346,6 +363,7 @@ fn candidate(
         retention: retention_of(guard, output.tracking.retention),
         access,
         had_other_key: false,
+        superseded: None,
     };
     Ok(Candidate {
         planned,

@@ -37,7 +37,7 @@ pub(crate) enum Action {
 pub(crate) fn needs_record(plan: &Plan, planned: &PlannedRecord, verdict: &ReserveVerdict) -> bool {
     let is_granted = matches!(verdict, ReserveVerdict::Proceed { .. });
     let may_replace = plan.replaces_unsettled && *verdict == ReserveVerdict::Mismatch;
-    !is_granted && (planned.access != Access::Owner || may_replace)
+    !is_granted && (planned.access != Access::Owner || may_replace || planned.superseded.is_some())
 }
 
 /// `verdict` refused the reservation. `record` was read from the store at about `now`.
@@ -52,6 +52,10 @@ pub(crate) fn judge(
     if is_unreadable(record) {
         let reason = UnknownReason::Unreadable;
         return Action::Answer(ReserveVerdict::Unknown { reason, answer: None });
+    }
+    // The record's creator has a record by today's rule too, and that one decides.
+    if planned.superseded.is_some() && owner::is_superseded(&record.claim.owner) {
+        return Action::Skip;
     }
     let is_by_name = planned.access != Access::Owner;
     let is_mismatch = verdict == ReserveVerdict::Mismatch;
@@ -97,7 +101,10 @@ pub(crate) fn may_probe(
 ) -> bool {
     plan.in_order().filter(|planned| planned.identity == *identity).all(|planned| {
         let is_of_0_1 = !owner::is_of(&record.claim.owner, operation);
-        is_callers(plan, planned, record) && !(planned.had_other_key && is_of_0_1)
+        let has_other_key = (planned.had_other_key && is_of_0_1)
+            || planned.is_superseded_with_other_key()
+            || owner::is_superseded(&record.claim.owner);
+        is_callers(plan, planned, record) && !has_other_key
     })
 }
 

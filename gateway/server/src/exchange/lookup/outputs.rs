@@ -1,5 +1,5 @@
 //! Collects the plugin outputs for a request: by the route's rule and by its overlap, from the
-//! current plugins and from those of 0.1.0.
+//! current plugins and from those of earlier releases.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -8,6 +8,7 @@ use http::header::CONTENT_ENCODING;
 use oncegate_plugin_host::{self as plugin_host, DeriveError};
 use oncegate_policy::{KeyRule, OldRuleUse};
 
+use super::superseded::differs_in_0_2;
 use crate::exchange::context::Context;
 use crate::exchange::identity::{Compat, NoKey, PluginOutput, run_plugins, run_plugins_and_record};
 use crate::problem::Problem;
@@ -47,10 +48,12 @@ pub(super) struct RuleOutput<'a> {
 /// Where an output comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Source {
-    /// The current plugins. New records are created only for these outputs.
+    /// The current plugins. Their records decide about a request.
     Plugins,
     /// The plugin reports it as its earlier output: the parts after `or`.
     Alternative,
+    /// The plugins as 0.2.0 runs them. See [`super::superseded`].
+    Superseded,
     /// The plugins as 0.1.0 ran them.
     Frozen,
 }
@@ -73,9 +76,11 @@ impl Purpose {
 /// Whether [`all`] would list only `output`.
 pub(super) fn is_only_output(input: Input<'_>, output: &PluginOutput) -> bool {
     let Input { context, view, .. } = input;
+    let called = &context.rule().plugins[..=output.plugin];
     output.tracking.other.is_none()
         && overlap(context, Purpose::Identities).is_none()
-        && !differs_in_0_1(context, &context.rule().plugins[..=output.plugin], view)
+        && !differs_in_0_1(context, called, view)
+        && !differs_in_0_2(context, called, view, Some(output))
 }
 
 /// `output` is from the current plugins, by the route's own rule. A plugin failure fails the
@@ -124,25 +129,43 @@ async fn by_rule<'a>(
 ) -> Result<Vec<RuleOutput<'a>>, NoKey> {
     let rule_output = |output, source| RuleOutput { rule, output, source };
     let is_bypassed = matches!(output, Err(NoKey::Unprotected("bypass")));
+    let with_alternative = |mut output: PluginOutput, source| {
+        let earlier = output.tracking.other.take();
+        let earlier =
+            earlier.map(|tracking| PluginOutput { tracking: *tracking, ..output.clone() });
+        let earlier = earlier.map(|output| rule_output(output, Source::Alternative));
+        std::iter::once(rule_output(output, source)).chain(earlier)
+    };
     let (mut list, mut called) = (Vec::new(), rule.plugins);
     match output {
-        Ok(mut output) => {
+        Ok(output) => {
             called = &rule.plugins[..=output.plugin];
-            let earlier = output.tracking.other.take();
-            let earlier =
-                earlier.map(|tracking| PluginOutput { tracking: *tracking, ..output.clone() });
-            list.push(rule_output(output, Source::Plugins));
-            list.extend(earlier.map(|output| rule_output(output, Source::Alternative)));
+            list.extend(with_alternative(output, Source::Plugins));
         }
         Err(failed @ NoKey::Failed(_)) => return Err(failed),
         // A plugin's refusal, as for a wrong signature, also denies access to stored answers.
         Err(NoKey::Rejected(_)) => return Ok(list),
         Err(NoKey::Refused(_) | NoKey::Unprotected(_)) => {}
     }
-    if !differs_in_0_1(context, called, view) {
+    let mut view = Arc::clone(view);
+    if differs_in_0_2(context, called, &view, list.first().map(|first| &first.output)) {
+        view = Arc::new(view.as_read_by_0_2());
+        // If only 0.2.0 finds a key, no other record could supersede this one.
+        let source = if list.is_empty() { Source::Plugins } else { Source::Superseded };
+        match run_unrecorded(context, rule.plugins, &view, Compat::V0_2).await {
+            Ok(output) => list.extend(with_alternative(output, source)),
+            Err(NoKey::Failed(problem)) if is_transient(&problem) => {
+                return Err(NoKey::Failed(problem));
+            }
+            Err(_) => {}
+        }
+        // The earlier plugins may have gone further down the list.
+        called = rule.plugins;
+    }
+    if !differs_in_0_1(context, called, &view) {
         return Ok(list);
     }
-    match run_unrecorded(context, rule.plugins, view, Compat::V0_1).await {
+    match run_unrecorded(context, rule.plugins, &view, Compat::V0_1).await {
         // A built-in plugin that bypasses such requests only since 0.1.0 must not hide the client's
         // key.
         Ok(output) if is_bypassed && !output.is_derived() && has_frozen(context, called) => {

@@ -39,8 +39,10 @@ pub(crate) struct PlannedRecord {
     pub(crate) scope: ScopeDigest,
     pub(crate) retention: Duration,
     pub(crate) access: Access,
-    /// Whether 0.1.0 sent another key than [`Plan::key`] upstream for this record.
+    /// Whether an earlier release sent another key than [`Plan::key`] upstream for this record.
     pub(crate) had_other_key: bool,
+    /// If only earlier releases file the request here: the mark that replaces [`Plan::mark`].
+    pub(crate) superseded: Option<Mark>,
 }
 
 /// Who can reach a record.

@@ -115,7 +115,7 @@ pub(crate) async fn reserve_all(
             Action::Answer(ReserveVerdict::Proceed { fence, now }) => records.push(ClaimedRecord {
                 identity: planned.identity,
                 fingerprint,
-                claim: Claim { owner: attempt.owner, fence },
+                claim: Claim { owner: attempt.owner_at(&planned.identity), fence },
                 retention: planned.retention,
                 call_ends: now.after(context.route.upstream_timeout),
                 may_land_late: attempt.to_release.contains(&(planned.identity, None)),
@@ -195,6 +195,15 @@ impl<'a> Attempt<'a> {
         Self { keyed, on_unknown, owner, started: Instant::now(), to_release: Vec::new() }
     }
 
+    /// The owner token for one record of the plan. That of a superseded record has its own mark.
+    fn owner_at(&self, identity: &Identity) -> OwnerToken {
+        let planned = self.keyed.plan.in_order().find(|planned| planned.identity == *identity);
+        match planned.and_then(|planned| planned.superseded) {
+            Some(mark) => marked(self.owner, self.keyed.buffered.context.operation(), &mark),
+            None => self.owner,
+        }
+    }
+
     /// Sends the reserve command for one record, and retries it if the reply is lost. A retry has the
     /// same owner token, so the store recognises a write that it has already applied.
     async fn send(
@@ -206,13 +215,17 @@ impl<'a> Attempt<'a> {
         let context = &keyed.buffered.context;
         let guard = context.guard();
         let event = Reserve {
-            owner: self.owner,
+            owner: self.owner_at(&identity),
             fingerprint,
             phases: if guard.two_phase { Phases::Two } else { Phases::One },
             lease: lease(guard),
             retention: planned.retention,
             refuse_for: guard.refuse_for,
-            on_unknown: self.on_unknown,
+            // The upstream would not recognise today's key as a retry of that execution.
+            on_unknown: match planned.is_superseded_with_other_key() {
+                true => OnUnknown::Hold,
+                false => self.on_unknown,
+            },
         };
         // Before the await, because this future can be dropped there.
         self.to_release.push((identity, None));
@@ -344,7 +357,8 @@ impl<'a> Attempt<'a> {
             if fence.is_none() {
                 continue;
             }
-            match gateway.store.release(&identity, Release { owner: self.owner, fence }).await {
+            let owner = self.owner_at(&identity);
+            match gateway.store.release(&identity, Release { owner, fence }).await {
                 Ok(_) => {
                     gateway.waiters.wake(&identity);
                     self.to_release.remove(at);
@@ -358,9 +372,9 @@ impl<'a> Attempt<'a> {
 impl Drop for Attempt<'_> {
     fn drop(&mut self) {
         let context = &self.keyed.buffered.context;
-        for (identity, fence) in self.to_release.drain(..) {
-            let retry_for = context.guard().lease * 2;
-            release_later(context.gateway.clone(), identity, self.owner, fence, retry_for);
+        for (identity, fence) in std::mem::take(&mut self.to_release) {
+            let (owner, retry_for) = (self.owner_at(&identity), context.guard().lease * 2);
+            release_later(context.gateway.clone(), identity, owner, fence, retry_for);
         }
     }
 }

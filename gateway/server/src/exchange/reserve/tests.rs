@@ -33,6 +33,7 @@ fn planned(identity: Identity) -> PlannedRecord {
         fingerprint: FINGERPRINT,
         access: Access::Owner,
         had_other_key: false,
+        superseded: None,
         scope: [0; 16],
         retention: RETENTION,
     }

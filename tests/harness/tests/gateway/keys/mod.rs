@@ -6,6 +6,8 @@ mod derived;
 mod epochs;
 mod forwarding;
 mod graphql;
+mod graphql_inline;
+mod unusual_bodies;
 
 use oncegate_tests::policy::{OPERATION, PAYMENTS};
 use oncegate_tests::{Policy, Request, Route, Upstream};

@@ -2,6 +2,7 @@
 
 mod check;
 mod deliveries;
+mod recipes;
 mod signatures;
 
 use std::fs;

@@ -1,0 +1,98 @@
+//! Finds the field name in the `Content-Disposition` of a form's part.
+//!
+//! Browsers write a backslash as it is, and a quote as `%22`. Other clients escape both with a
+//! backslash. A file name may also be empty, or in the page's legacy encoding. None of this matters
+//! for the field name, as long as the header gives only one.
+
+/// The `name` of `form-data; name="f"; filename="x"`. `None` if servers could disagree about it.
+pub(crate) fn field_name(disposition: &[u8]) -> Option<String> {
+    // The part's header is hashed as it is, so a lossy name makes no two forms equal.
+    let text = String::from_utf8_lossy(disposition);
+    let (kind, rest) = text.split_once(';')?;
+    if !kind.trim().eq_ignore_ascii_case("form-data") {
+        return None;
+    }
+    let readings = [false, true].map(|has_escapes| names(rest, has_escapes));
+    let mut readings = readings.into_iter().flatten();
+    let first = readings.next()?;
+    let [name] = first[..] else { return None };
+    (readings.all(|other| other == first) && !name.contains('"')).then(|| name.to_owned())
+}
+
+/// The values of the parameter `name`, as written. `None` if `rest` is no list of parameters.
+fn names(mut rest: &str, has_escapes: bool) -> Option<Vec<&str>> {
+    let mut names = Vec::new();
+    while !rest.trim_start().is_empty() {
+        let (parameter, after) = rest.split_once('=')?;
+        if parameter.contains([';', '"']) {
+            return None;
+        }
+        let (value, after) = value(after.trim_start(), has_escapes)?;
+        if parameter.trim().eq_ignore_ascii_case("name") {
+            names.push(value);
+        }
+        rest = match after.trim_start() {
+            "" => "",
+            more => more.strip_prefix(';')?,
+        };
+    }
+    Some(names)
+}
+
+/// The value at the start of `text`, without its quotes, and what follows it.
+fn value(text: &str, has_escapes: bool) -> Option<(&str, &str)> {
+    let Some(quoted) = text.strip_prefix('"') else {
+        let (token, after) = text.split_at(text.find(';').unwrap_or(text.len()));
+        return Some((token.trim_end(), after));
+    };
+    let mut is_escaped = false;
+    let end = quoted.bytes().position(|byte| {
+        let is_end = byte == b'"' && !is_escaped;
+        is_escaped = has_escapes && byte == b'\\' && !is_escaped;
+        is_end
+    })?;
+    Some((&quoted[..end], &quoted[end + 1..]))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn the_name_is_found_beside_any_file_name() {
+        for rest in [
+            &br#"filename="""#[..],
+            br#"filename="C:\Users\a.txt""#,
+            br#"filename="ends\""#,
+            br#"filename="5\" disk""#,
+            br#"filename="a"; filename*=utf-8''%C3%BC;"#,
+            b"filename=\"gr\xfc\xdfe\"",
+            b"\tfilename = a b.txt ",
+        ] {
+            let line = [br#"form-data; name="f"; "#, rest].concat();
+            assert_eq!(field_name(&line).as_deref(), Some("f"), "{}", rest.escape_ascii());
+        }
+        assert_eq!(field_name(br#"form-data; name="""#).as_deref(), Some(""));
+        assert_eq!(field_name(br#"form-data; name="App\User""#).as_deref(), Some(r"App\User"));
+    }
+
+    #[test]
+    fn a_header_with_two_readings_has_no_name() {
+        assert_eq!(field_name(br#"form-data; name=a; filename="\"; name=b; x=y""#), None);
+    }
+
+    proptest! {
+        #[test]
+        fn fuzz_a_file_name_never_changes_the_field_name(file in r#"([a;= \\"é]|name){0,12}"#) {
+            let by_browser = file.replace('"', "%22");
+            let escaped = file.replace('\\', r"\\").replace('"', "\\\"");
+            let read = |file: &str| {
+                field_name(format!(r#"form-data; name="f"; filename="{file}""#).as_bytes())
+            };
+            prop_assert_eq!(read(&by_browser), Some("f".to_owned()));
+            prop_assert!(read(&escaped).is_none_or(|name| name == "f"));
+        }
+    }
+}

@@ -1,0 +1,104 @@
+//! Empty values in a key. Many clients send `""` for a field that was not set, so a key made from
+//! it would be shared by all their operations.
+
+use crate::{Config, Part, body, request};
+
+/// The field `empty_is_missing` of a configuration.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct EmptyValues {
+    /// Whether one empty value is enough. Otherwise it may stand beside values that identify the
+    /// operation, as an unused coupon does beside an order number.
+    is_each_missing: bool,
+}
+
+impl EmptyValues {
+    /// Takes the field; what is wrong is noted there.
+    pub fn read(config: &mut Config) -> Self {
+        Self { is_each_missing: config.boolean("empty_is_missing").unwrap_or(false) }
+    }
+
+    /// Whether the current request has no key from these parts, because of empty values.
+    pub fn leave_no_key(self, parts: &[Part]) -> bool {
+        self.judge(parts, is_empty)
+    }
+
+    fn judge(self, parts: &[Part], is_empty: impl Fn(&Part) -> bool) -> bool {
+        if self.is_each_missing {
+            return parts.iter().any(is_empty);
+        }
+        let mut values = parts.iter().filter(|part| !is_context(part)).peekable();
+        values.peek().is_some() && values.all(is_empty)
+    }
+}
+
+/// Whether the part says who calls what, and is usually equal for many operations.
+fn is_context(part: &Part) -> bool {
+    matches!(
+        part,
+        Part::Text(_)
+            | Part::Bytes(_)
+            | Part::Method
+            | Part::Route
+            | Part::Path
+            | Part::Query
+            | Part::Principal
+            | Part::MediaType
+    )
+}
+
+/// Whether the request has this header, parameter or field, with only empty text in it.
+fn is_empty(part: &Part) -> bool {
+    fn are_empty(values: &[impl AsRef<[u8]>]) -> bool {
+        !values.is_empty() && values.iter().all(|value| value.as_ref().is_empty())
+    }
+    match part {
+        Part::Header(name) => are_empty(&request::header_values(name)),
+        Part::QueryParam(name) => are_empty(&request::query_param(name)),
+        Part::FormField(name) => body::form_field(name).is_ok_and(|values| are_empty(&values)),
+        Part::JsonPointer(at) => body::json(at).is_ok_and(|text| text.as_deref() == Some("\"\"")),
+        Part::Text(_)
+        | Part::Bytes(_)
+        | Part::Method
+        | Part::Route
+        | Part::Path
+        | Part::Query
+        | Part::Principal
+        | Part::PathParam(_)
+        | Part::MediaType
+        | Part::BodyBytes
+        | Part::BodyJson
+        | Part::JsonWithout(_)
+        | Part::BodyMultipart
+        | Part::FormWithout(_)
+        | Part::Other(_) => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec::Vec;
+
+    use super::*;
+    use crate::words;
+
+    #[test]
+    fn an_empty_value_leaves_no_key_unless_another_value_identifies_the_operation() {
+        let empty = Part::FormField("empty".into());
+        for (key, by_default, if_each_is_missing) in [
+            ("form:empty", true, true),
+            ("method path principal text:a form:empty", true, true),
+            ("form:order form:empty", false, true),
+            ("path-param:order form:empty", false, true),
+            ("body form:empty", false, true),
+            ("form:order", false, false),
+            ("method path", false, false),
+        ] {
+            let parts: Vec<Part> =
+                key.split(' ').map(|word| words::parse(word).expect("a part")).collect();
+            let judge = |is_each_missing| {
+                EmptyValues { is_each_missing }.judge(&parts, |part| *part == empty)
+            };
+            assert_eq!((judge(false), judge(true)), (by_default, if_each_is_missing), "{key}");
+        }
+    }
+}
