@@ -17,7 +17,7 @@ use crate::framing::envelope::{END_FRAME_MAX, EndFrame, Envelope, EnvelopeScanne
 use crate::headers;
 use crate::live::Break;
 use crate::outcome::Outcome;
-use crate::problem::Problem;
+use crate::problem::{Problem, Retry};
 
 const STATUS: &str = "grpc-status";
 const MESSAGE: &str = "grpc-message";
