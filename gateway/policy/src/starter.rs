@@ -19,7 +19,7 @@ use oncegate_config::reader::Report;
 pub use self::answers::{Api, Caller, Kind, SENDERS, parse_sender, parse_upstream};
 use crate::load::assemble;
 use crate::matcher::RouteMatch;
-use crate::pattern::PathPattern;
+use crate::pattern::{PathPattern, proposal};
 use crate::quick::PRIVATE_NETWORKS;
 use crate::upstream::Endpoint;
 
@@ -126,6 +126,14 @@ impl Starter {
 fn distinct(operations: &[Write]) -> Vec<(String, RouteMatch)> {
     /// Leaves room for a number in the 64 bytes of a name.
     const STEM_BYTES_MAX: usize = 56;
+    // Some documents write `:id` for a parameter. As a parameter it still matches the literal text.
+    let widened = |path: &PathPattern| {
+        proposal(path.as_str())
+            .filter(|wider| wider.common(path).is_some())
+            .unwrap_or_else(|| path.clone())
+    };
+    let operations: Vec<Write> =
+        operations.iter().map(|one| Write { path: widened(&one.path), ..one.clone() }).collect();
     let (mut shapes, mut names) = (HashSet::new(), HashSet::from(["everything-else".to_owned()]));
     let mut kept = Vec::new();
     for operation in operations.iter().filter(|one| shapes.insert((&one.method, one.path.shape())))

@@ -1,6 +1,9 @@
 //! The generated policy of `oncegate serve --upstream`.
 
-use oncegate_policy::{Environment, MissingKey, Quick, ScopeSource, StoreUrl, quick};
+use oncegate_policy::{
+    Edition, Environment, MissingKey, Quick, QuickLimits, ScopeSource, StoreUrl, quick,
+    quick_with_limits,
+};
 
 #[test]
 fn a_gateway_needs_no_policy_file() {
@@ -56,5 +59,20 @@ fn without_a_file_a_private_name_may_have_private_addresses() {
         let loaded = quick(&options, &Environment::default()).expect("sound");
         assert_eq!(loaded.policy.warnings, []);
         assert_eq!(loaded.policy.upstreams["default"].allow_addresses.len(), networks, "{url}");
+    }
+}
+
+#[test]
+fn without_a_file_the_timeout_and_the_body_limit_can_be_set() {
+    let options = Quick { upstream: "http://127.0.0.1:3000".to_owned(), ..Quick::default() };
+    for size in ["2MiB", "2097152"] {
+        let limits = QuickLimits {
+            upstream_timeout: Some("2m".to_owned()),
+            max_body: Some(size.to_owned()),
+        };
+        let loaded = quick_with_limits(&options, Edition::Second, &limits, &Environment::default());
+        let route = &loaded.expect("valid").policy.routes[0];
+        assert_eq!(route.upstream_timeout.as_secs(), 120);
+        assert_eq!(route.guard.as_ref().map(|guard| guard.max_body), Some(2 << 20));
     }
 }

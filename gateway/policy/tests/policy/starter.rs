@@ -76,7 +76,7 @@ fn an_answer_that_cannot_give_a_good_policy_is_refused() {
 fn operations_get_distinct_names_and_equal_shapes_share_a_route() {
     let long = "x".repeat(80);
     let writes =
-        [("a/b\n\"", "/a/{x}"), ("other", "/a/{y}"), ("a b", "/b"), ("é", "/c"), (&long, "/d")];
+        [("a/b\n\"", "/a/{x}"), ("other", "/a/:y"), ("a b", "/b"), ("é", "/c"), (&long, "/d")];
     let writes = writes.map(|(name, path)| Write {
         name: name.to_owned(),
         method: "POST".to_owned(),

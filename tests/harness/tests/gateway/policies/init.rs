@@ -7,9 +7,12 @@ use std::process::Command;
 
 use oncegate_tests::gateway::{Launch, binary};
 use oncegate_tests::http1::Request;
+use oncegate_tests::live::{LiveWorld, Version};
 use oncegate_tests::operator::{CommandOutput, run};
-use oncegate_tests::{Gateway, Upstream};
+use oncegate_tests::{Gateway, StoreKind, Upstream};
 use tempfile::TempDir;
+
+use crate::grpc::Protocol;
 
 const UPSTREAM: &str = "--upstream http://127.0.0.1:9";
 
@@ -19,10 +22,9 @@ pub(super) fn oncegate_in(directory: &Path, line: &str) -> CommandOutput {
 }
 
 /// A gateway with exactly the file that `init` writes for these options.
-async fn serve(upstream: &Upstream, options: &str) -> (Gateway, TempDir) {
+async fn serve(upstream: &str, options: &str) -> (Gateway, TempDir) {
     let directory = tempfile::tempdir().expect("a directory");
-    let written =
-        oncegate_in(directory.path(), &format!("init --upstream {} {options}", upstream.url()));
+    let written = oncegate_in(directory.path(), &format!("init --upstream {upstream} {options}"));
     assert_eq!(written.code, Some(0), "{written:?}");
     let checked = oncegate_in(directory.path(), "check --config oncegate.toml");
     assert!(checked.code == Some(0) && !checked.out.contains("warning"), "{checked:?}");
@@ -39,7 +41,7 @@ async fn serve(upstream: &Upstream, options: &str) -> (Gateway, TempDir) {
 async fn each_kind_runs_a_repeated_write_once_and_everything_else_passes() {
     let upstream = Upstream::start().await;
     let options = "--api forms,json,webhooks,graphql,mcp --caller authorization,cookie:id";
-    let (gateway, _directory) = serve(&upstream, options).await;
+    let (gateway, _directory) = serve(&upstream.url(), options).await;
     let form = |path: &str| {
         Request::post(path).header("Content-Type", "application/x-www-form-urlencoded").body("a=1")
     };
@@ -78,7 +80,8 @@ async fn each_kind_runs_a_repeated_write_once_and_everything_else_passes() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn other_spellings_of_a_path_are_guarded_and_a_sign_in_passes() {
     let upstream = Upstream::start().await;
-    let (gateway, _directory) = serve(&upstream, "--api graphql --caller header:X-Api-Key").await;
+    let (gateway, _directory) =
+        serve(&upstream.url(), "--api graphql --caller header:X-Api-Key").await;
     let mutation = |path: &str| Request::post(path).json(r#"{"query": "mutation Pay { pay }"}"#);
     let first = gateway.send(mutation("/GraphQL/").header("X-Api-Key", "k")).await;
     gateway.send(mutation("/GraphQL/").header("X-Api-Key", "k")).await.is_replay_of(&first);
@@ -86,13 +89,26 @@ async fn other_spellings_of_a_path_are_guarded_and_a_sign_in_passes() {
     assert_eq!(gateway.send(mutation("/graphql")).await.outcome(), Some("unprotected"));
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_grpc_call_with_a_key_is_replayed() {
+    let mut world = LiveWorld::empty(StoreKind::Embedded).await;
+    let (gateway, _directory) = serve(&world.upstream.url(), "--api grpc --caller anyone").await;
+    world.gateways.push(gateway);
+    let request = Protocol::Grpc.request(&world, "shop.Orders/Pay");
+    let (reader, mut call) = world.execute(Version::Http2, &request).await;
+    call.head(200, &[("content-type", "application/grpc")]).await;
+    call.send(Protocol::Grpc.message(b"paid")).await;
+    call.end_with(&[("grpc-status", "0")]).await;
+    let first = reader.finish().await;
+    world.retry(&request).await.is_replay_of(&first);
+}
+
 /// The policy crate tries every combination. The settings of plugins are checked only here.
 #[test]
-fn check_accepts_the_plugins_for_grpc_and_for_every_sender() {
+fn check_accepts_the_plugin_for_every_sender() {
     let directory = tempfile::tempdir().expect("a directory");
     let senders = ["github", "paypal", "shopify", "slack", "square", "stripe"];
-    let options = senders.map(|sender| format!("--api webhooks --sender {sender}"));
-    for options in options.iter().map(String::as_str).chain(["--api grpc --caller anyone"]) {
+    for options in senders.map(|sender| format!("--api webhooks --sender {sender}")) {
         let written = oncegate_in(directory.path(), &format!("init --force {UPSTREAM} {options}"));
         assert_eq!(written.code, Some(0), "{written:?}");
         let checked = oncegate_in(directory.path(), "check --config oncegate.toml");
