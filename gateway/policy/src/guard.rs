@@ -23,8 +23,18 @@ pub struct Guard {
     pub plugins: Vec<String>,
     /// What to do when none of them yields a key.
     pub missing_key: MissingKey,
+    /// Whether the route lists its methods. Then it also guards those of
+    /// [`OTHER_SAFE_METHODS`](crate::OTHER_SAFE_METHODS) that it lists.
+    pub lists_methods: bool,
     /// The source of the scope.
     pub scope: ScopeSource,
+    /// What to do with a request that lacks its scope, if the route says so. See
+    /// [`Guard::forwards_without_scope`].
+    pub missing_scope: Option<MissingKey>,
+    /// Whether everything but the submission of an HTML form is forwarded unprotected.
+    pub only_forms: bool,
+    /// Whether the route also takes its path in any letter case, and with or without a final slash.
+    pub matches_variants: bool,
     /// What must be equal in two requests with the same key.
     pub fingerprint: FingerprintRule,
     /// How old keys are handled after a change of operation, plugins, scope or fingerprint.
@@ -81,6 +91,13 @@ pub struct Guard {
 }
 
 impl Guard {
+    /// Whether a request without its scope is forwarded unprotected, and not refused. A visitor has no
+    /// cookie at first, so such a request is usual.
+    pub fn forwards_without_scope(&self) -> bool {
+        let by_default = || self.scope.cookie().map(|_| self.missing_key);
+        self.missing_scope.or_else(by_default) == Some(MissingKey::Forward)
+    }
+
     /// The names of the scope's authenticator and of the overlap's, where there are any.
     pub fn auths(&self) -> impl Iterator<Item = &str> {
         let old = match &self.overlap {

@@ -21,9 +21,11 @@ pub use crate::key_rule::{
 };
 use crate::matcher::{Matcher, RouteMatch};
 pub use crate::method::SAFE_METHODS;
+use crate::path::AmbiguousPaths;
 pub use crate::plugin::{BUILTINS, Component, FormerComponent, FormerVersion, PluginSpec};
 use crate::problem_form::ProblemForm;
 use crate::upstream::Upstream;
+use crate::variants::Variants;
 
 #[allow(deprecated)]
 pub use crate::deprecated::{Counts, Matched};
@@ -48,16 +50,20 @@ pub struct PolicySet {
     /// authenticators and upstreams.
     pub files: Vec<PathBuf>,
     pub(crate) matcher: Matcher,
+    pub(crate) variants: Variants,
 }
 
 impl PolicySet {
     /// Returns the most specific route for a request.
     ///
-    /// `path` must be [`canonical`](crate::path::canonical). `host` is the authority of the
-    /// request. [`crate::matcher`] has the rules of precedence.
+    /// `path` must be [`canonical`](crate::path::canonical); [`PolicySet::resolve`] takes a client's
+    /// path. `host` is the authority of the request.
+    /// [`crate::matcher`] has the rules of precedence.
     pub fn route(&self, host: &str, method: &str, path: &str) -> Option<MatchedRoute<'_>> {
-        let index = self.matcher.find(host, method, path)?;
-        let route = self.routes.get(index)?;
+        let exact = self.matcher.find(host, method, path).and_then(|index| self.routes.get(index));
+        let variant =
+            self.variants.find(host, method, path, exact.map(|route| route.matcher_and_guard()));
+        let route = variant.and_then(|index| self.routes.get(index)).or(exact)?;
         let params = route.matcher.path.params(path);
         Some(MatchedRoute { route, params })
     }
@@ -110,12 +116,18 @@ pub struct Route {
     pub problem_form: Option<ProblemForm>,
     /// The published contract that refusals and headers follow.
     pub contract: Option<Contract>,
+    /// What it does with a path that servers read differently.
+    pub ambiguous_paths: AmbiguousPaths,
 }
 
 impl Route {
     /// The guard for a request with this method. Safe methods are never guarded.
     pub fn guard_for(&self, method: &str) -> Option<&Guard> {
         self.guard.as_ref().filter(|_| !SAFE_METHODS.contains(&method))
+    }
+
+    pub(crate) fn matcher_and_guard(&self) -> (&RouteMatch, Option<&Guard>) {
+        (&self.matcher, self.guard.as_ref())
     }
 
     /// The current key rule. `None` for an unguarded route.

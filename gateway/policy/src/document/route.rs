@@ -16,10 +16,11 @@ use serde_json::json;
 use crate::document::contract::ContractField;
 use crate::document::probe::ProbeDocument;
 use crate::guard::{InFlight, MissingKey, Mode, OnPluginError, OnStoreError};
-use crate::headers::{Header, HeaderPattern};
+use crate::headers::{CookieName, Header, HeaderPattern};
 use crate::host::Host;
 use crate::json::JsonPointer;
 use crate::method::Method;
+use crate::path::AmbiguousPaths;
 use crate::pattern::PathPattern;
 use crate::problem_form::ProblemForm;
 use crate::settle::StatusEntry;
@@ -37,6 +38,13 @@ table! {
         "match" => matching: MatchDocument {
             required "";
             example { "methods": ["POST"], "path": "/v1/payments" };
+        },
+        /// Paths with `%2F`, `//`, `;`, `\` or double encoding. `"check"` accepts them if no server could
+        /// read them as another guarded route, and the key is not derived. `"allow"` also accepts derived
+        /// keys, and says that the upstream never reads `%2F` as a slash.
+        "ambiguous_paths" => ambiguous_paths: AmbiguousPaths {
+            default "check";
+            see "[Spelling](routing.md#spelling)";
         },
         /// The name of the upstream that gets them.
         "upstream" => upstream: String {
@@ -67,9 +75,23 @@ table! {
             example ["client-key"];
         },
         /// What becomes of a request without a key: refused, or forwarded unprotected and counted.
-        "missing_key" => missing_key: MissingKey { default "reject"; },
-        /// Whose keys they are: those of an authenticated caller, of a header's value, or shared by all
-        /// clients.
+        "missing_key" => missing_key: MissingKey {
+            default "reject";
+            see "[Requests without a key](routing.md#requests-without-a-key)";
+        },
+        /// The same for a request that lacks the header or the cookie of its scope, such as a sign-in.
+        "missing_scope" => missing_scope: MissingKey {
+            absent "refused; with a cookie, as `missing_key`";
+            example "forward";
+        },
+        /// With `true`, only HTML forms are guarded. Other bodies, and calls that a browser marks as those
+        /// of a script, are forwarded unprotected and counted.
+        "only_forms" => only_forms: bool { default false; },
+        /// With `true` you state that a retry has the same `Authorization` as its first attempt. It only
+        /// ends the warning about refreshed tokens.
+        "stable_scope" => stable_scope: bool { default false; },
+        /// Whose keys they are: those of an authenticated caller, of a header's or a cookie's value, or
+        /// shared by all clients.
         "scope" => scope: ScopeField {
             absent "required with `key`";
             see "[Scope](scopes.md)";
@@ -181,9 +203,10 @@ table! {
             default [];
             example ["X-Shard"];
         },
-        /// Headers that a replay keeps although it usually leaves them out.
+        /// Headers that a replay keeps although it usually leaves them out. They are stored with the answer.
         "replay_keep" => replay_keep: List<Header> {
             default [];
+            see "[Signing in](../guide/forms.md#signing-in)";
             example ["Date"];
         },
         /// Protect the route, or only watch it.
@@ -230,6 +253,12 @@ table! {
             absent "any";
             example ["POST"];
         },
+        /// With `true`, a guarded route also takes its path in any letter case, and with or without a
+        /// final slash.
+        "variants" => variants: bool {
+            default false;
+            see "[Matching](routing.md#matching)";
+        },
         /// The host that the client asks for, without port.
         "host" => host: Host {
             absent "any";
@@ -272,9 +301,16 @@ table! {
     /// `scope = { … }` of a route: one of these
     ScopeDocument {
         /// The name of an authenticator. A key belongs to the caller that it finds.
-        "auth" => auth: String { absent "one of these two"; example "customers"; },
+        "auth" => auth: String { absent "one of these"; example "customers"; },
         /// A header. A key belongs to the value of this header.
-        "header" => header: Header { absent "one of these two"; example "X-Api-Key"; },
+        "header" => header: Header { absent "one of these"; example "X-Api-Key"; },
+        /// A cookie. A key belongs to the value of this cookie. Beside `header`, a request needs only one
+        /// of the two.
+        "cookie" => cookie: CookieName {
+            absent "one of these";
+            see "[Cookies](scopes.md#cookies)";
+            example "session";
+        },
     }
 }
 
@@ -287,21 +323,30 @@ pub(crate) enum ScopeField {
     Auth(String),
     /// `{ header = "…" }`.
     Header(String),
+    /// `{ cookie = "…" }`, with or without `header`.
+    Cookie { header: Option<String>, cookie: String },
 }
 
 impl Read for ScopeField {
     fn read(node: &Node<'_>) -> Option<Self> {
         if !matches!(node.value, Value::Dict(..)) {
-            let or_else = ", { auth = \"NAME\" } or { header = \"X-Api-Key\" }";
+            let or_else =
+                ", { auth = \"NAME\" }, { header = \"X-Api-Key\" } or { cookie = \"NAME\" }";
             return choice(node, &[("shared", Self::Shared)], or_else);
         }
         let document = ScopeDocument::read(node)?;
-        match (document.auth, document.header) {
-            (Field::Given(name), Field::Absent) => Some(Self::Auth(name.value)),
-            (Field::Absent, Field::Given(header)) => Some(Self::Header(header.value.0)),
-            (Field::Broken, _) | (_, Field::Broken) => None,
-            (Field::Absent, Field::Absent) | (Field::Given(_), Field::Given(_)) => {
-                node.refuse("must have either `auth` or `header`")
+        match (document.auth, document.header, document.cookie) {
+            (Field::Broken, ..) | (_, Field::Broken, _) | (.., Field::Broken) => None,
+            (Field::Given(name), Field::Absent, Field::Absent) => Some(Self::Auth(name.value)),
+            (Field::Absent, Field::Given(header), Field::Absent) => {
+                Some(Self::Header(header.value.0))
+            }
+            (Field::Absent, header, Field::Given(cookie)) => {
+                let header = header.value().map(|header| header.0);
+                Some(Self::Cookie { header, cookie: cookie.value.0 })
+            }
+            (Field::Absent, Field::Absent, Field::Absent) | (Field::Given(_), ..) => {
+                node.refuse("must have either `auth`, or one or both of `header` and `cookie`")
             }
         }
     }
@@ -390,6 +435,12 @@ table! {
         "require_evidence" => require_evidence: bool {
             default false;
             see "[Timeouts](proofs.md#timeouts-that-answer-503-or-408)";
+        },
+        /// With `true`, 407, 411, 426, 428, 431 and 511 free the key, unless a list names them. HTTP
+        /// defines them as refusals of a request's headers. Edition 2 has `true` by default.
+        "release_refusals" => release_refusals: bool {
+            default false;
+            see "[Refusals](proofs.md#refusals-that-ask-for-the-request-again)";
         },
         /// Whether answers are kept. With `false`, a retry is told that the operation is done, and not what
         /// it answered.

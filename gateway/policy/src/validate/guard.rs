@@ -9,7 +9,7 @@ use oncegate_config::time::format_duration;
 use super::fingerprint::fingerprint;
 use super::references::References;
 use super::settle::settle;
-use super::webhooks;
+use super::{kept_cookies, webhooks};
 use crate::document::route::{EXPIRED_STATUS, RouteDocument, ScopeField, SettleDocument};
 use crate::guard::{Guard, Mode};
 use crate::headers::ReplayDrop;
@@ -37,8 +37,14 @@ pub(super) fn guard(
     let guard = Guard {
         plugins: references.plugins(document.key.items(), report),
         missing_key: document.missing_key.value,
+        // Set by the caller, which has the matcher.
+        lists_methods: false,
         // Set below, so that an invalid scope does not hide other errors.
         scope: ScopeSource::Shared,
+        missing_scope: document.missing_scope.value(),
+        only_forms: document.only_forms.value,
+        // Set by the caller, which has the `match`.
+        matches_variants: false,
         fingerprint: fingerprint(document.fingerprint.value, report),
         // Set by the caller, which has the operation.
         overlap: Overlap::Unsaid,
@@ -75,8 +81,13 @@ pub(super) fn guard(
     for (field, note) in webhooks::advice(plugins, &guard, explicit) {
         report.warn(&place.member(field, place.origin.clone()), note);
     }
-    let scope = scope(document.scope, place, references, report)?;
+    let scope = scope(document.scope, document.stable_scope.value, place, references, report)?;
+    if guard.missing_scope.is_some() && !matches!(scope, ScopeSource::Header(_)) {
+        let field = place.member("missing_scope", place.origin.clone());
+        report.problem(&field, "needs a scope by a header or a cookie");
+    }
     let guard = Guard { scope, ..guard };
+    kept_cookies::warn(&guard, place, references, report);
     let probe = super::probe::check(document.probe, &guard, upstream_timeout, references, report);
     Some(match guard.mode {
         Mode::Enforce => Guard { probe, ..guard },
@@ -85,11 +96,12 @@ pub(super) fn guard(
     })
 }
 
-/// Whether the operator has configured `settle`. `require_evidence` alone does not count: an
-/// edition sets it, and it affects only two statuses.
+/// Whether the operator has configured `settle`. The fields that an edition sets do not count:
+/// they affect only a few statuses.
 fn is_explicit(settle: &Field<SettleDocument>) -> bool {
     let Field::Given(settle) = settle else { return !settle.is_absent() };
-    let SettleDocument { store, release, unknown, keep, plugin, require_evidence } = &settle.value;
+    let SettleDocument { store, release, unknown, keep, plugin, require_evidence, .. } =
+        &settle.value;
     let has_no_list = [store, release, unknown].iter().all(|list| list.is_absent());
     require_evidence.is_absent() || !(has_no_list && keep.is_absent() && plugin.is_absent())
 }
@@ -98,15 +110,16 @@ fn is_explicit(settle: &Field<SettleDocument>) -> bool {
 /// sends the same key.
 fn scope(
     field: Field<ScopeField>,
+    is_stable: bool,
     place: &Place,
     references: &References,
     report: &Report,
 ) -> Option<ScopeSource> {
-    let why = " on a route with `key`: it says whose keys they are. Write { header = \"X-Api-Key\" }, { auth = \"NAME\" }, or \"shared\" if all clients use one set of keys";
+    let why = " on a route with `key`: it says whose keys they are. Write { header = \"X-Api-Key\" }, { cookie = \"NAME\" }, { auth = \"NAME\" }, or \"shared\" if all clients use one set of keys";
     let scope = references.scope(field.required(report, place, "scope", why)?, report)?;
-    if let ScopeSource::Header(name) = &scope.value {
-        match name.as_str() {
-            "authorization" => report.warn(
+    if let Some(name) = scope.value.header() {
+        match name {
+            "authorization" if !is_stable => report.warn(
                 &scope.place,
                 "a refreshed token is another scope: a retry with it runs the operation again. Of a credential that is signed for each request (AWS, OAuth 1, Digest), only the name of the key or user counts, which is not secret. Use { auth = \"NAME\" } to authenticate callers",
             ),
@@ -120,7 +133,7 @@ fn scope(
             ),
             "cookie" => report.warn(
                 &scope.place,
-                "any changed cookie is another scope: a retry with it runs the operation again",
+                "any changed cookie is another scope: a retry with it runs the operation again. Name one cookie with { cookie = \"NAME\" }",
             ),
             _ => {}
         }

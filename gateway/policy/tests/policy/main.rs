@@ -1,7 +1,9 @@
 //! Tests of the public interface of `oncegate-policy`, with one module for each subject.
 
 mod contracts;
+mod cookies;
 mod editions;
+mod editors;
 mod examples;
 mod files;
 mod fuzz;
@@ -10,5 +12,7 @@ mod quick;
 mod reference;
 mod routes;
 mod settings;
+mod spellings;
+mod starter;
 mod support;
 mod warnings;
