@@ -12,6 +12,8 @@ declare -A version=(
   [actionlint]=1.7.12
   [cargo-deny]=0.19.0
   [cargo-nextest]=0.9.132
+  [django]=5.2.9
+  [gitea]=1.25.5
   [go-nocgo]=1.26.3
   [kubernetes-helm]=4.2.0
   [nodejs]=24.16.0
@@ -45,7 +47,7 @@ for purpose; do
     neighbours-quick) needed+=(redis-server curl "${servers[@]}") ;;
     neighbours)
       needed+=(redis-server curl "${servers[@]}" "$jdk" /usr/share/java/jetty9-server.jar:libjetty9-java)
-      needed+=(go:golang-go runsc npm python3-venv)
+      needed+=(go:golang-go runsc npm python3-venv git chromium)
       ;;
     clients-quick) needed+=(redis-server curl "$node" npm python3-venv) ;;
     clients) needed+=(redis-server curl "$node" npm python3-venv "$jdk" mvn:maven go:golang-go chromium) ;;
@@ -119,7 +121,7 @@ if [ ${#options[@]} -gt 0 ]; then
 fi
 
 # Installs a package in target/tools/PACKAGE-VERSION, and links one of its programs.
-from_conda() { # package, program, link
+from_conda() { # package, program, link, further packages…
   local into=$PWD/target/tools/$1-${version[$1]}
   if [ ! -e "$into/installed" ]; then
     if [ -z "$conda" ]; then
@@ -128,7 +130,7 @@ from_conda() { # package, program, link
     fi
     say "installing $1 ${version[$1]} from conda-forge"
     rm -rf "$into"
-    "$conda" create --quiet -y -p "$into" --override-channels -c conda-forge "$1=${version[$1]}" >&2 || return
+    "$conda" create --quiet -y -p "$into" --override-channels -c conda-forge "$1=${version[$1]}" "${@:4}" >&2 || return
     touch "$into/installed"
   fi
   [ "$3" -ef "$into/bin/$2" ] || { mkdir -p "$(dirname "$3")" && ln -sfr "$into/bin/$2" "$3"; }
@@ -152,6 +154,16 @@ python_packages() { # requirements file, folder for the environment
   python3 -m venv --clear "$2" &&
     "$2/bin/pip" install --quiet --disable-pip-version-check -r "$1" >&2 &&
     cp "$1" "$2/requirements.txt"
+}
+
+# Unpacks the source archive of one package, which has its tests.
+python_source() { # requirements file, environment with pip, folder
+  if cmp -s "$1" "$3/installed.txt"; then return; fi
+  say "unpacking $1 in $3"
+  rm -rf "$3"
+  "$2/bin/pip" download --quiet --disable-pip-version-check --no-deps -r "$1" --dest "$3" >&2
+  tar -xzf "$3"/*.tar.gz -C "$3" --strip-components=1 --no-same-owner
+  cp "$1" "$3/installed.txt"
 }
 
 node_packages() { # folder of package.json, folder for node_modules, option of npm
@@ -209,6 +221,13 @@ if wanted neighbours; then
   for name in proxy service; do
     [ "$into/bin/go-$name" -nt "$programs/$name.go" ] || go build -o "$into/bin/go-$name" "$programs/$name.go"
   done
+
+  # Whole applications.
+  from_conda gitea gitea "$into/bin/gitea"
+  from_conda django python "$into/bin/django-python" python=3.13
+  node_packages "$programs/applications" "$into/browser" --ignore-scripts
+  python_packages "$programs/applications/requirements.txt" "$into/kinto"
+  python_source "$programs/applications/sources.txt" "$into/kinto" "$into/kinto-http"
 fi
 
 programs=tests/clients/programs into=target/clients

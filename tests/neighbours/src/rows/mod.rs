@@ -1,5 +1,6 @@
 //! The rows, by what stands beside the gateway.
 
+mod applications;
 mod callers;
 mod idle;
 mod plugins;
@@ -12,7 +13,8 @@ mod stores;
 
 use crate::row::Row;
 
-const GROUPS: [&[Row]; 9] = [
+const GROUPS: [&[Row]; 10] = [
+    &applications::ROWS,
     &proxies::ROWS,
     &proofs::ROWS,
     &idle::ROWS,
