@@ -19,7 +19,8 @@ use oncegate_config::scalar::choices;
 pub enum AmbiguousPaths {
     /// Accept it if no reading of it gets past a guard, and its key is not derived.
     Check,
-    /// The same, but `%2F` is never read as a slash, and each spelling may have its own derived key.
+    /// The same, but each spelling may have its own derived key, and `%2F` is no slash unless the
+    /// route ends in `{*rest}`.
     Allow,
     /// Refuse it.
     Refuse,

@@ -61,8 +61,7 @@ impl PolicySet {
     /// [`crate::matcher`] has the rules of precedence.
     pub fn route(&self, host: &str, method: &str, path: &str) -> Option<MatchedRoute<'_>> {
         let exact = self.matcher.find(host, method, path).and_then(|index| self.routes.get(index));
-        let variant =
-            self.variants.find(host, method, path, exact.map(|route| route.matcher_and_guard()));
+        let variant = self.variants.find(host, method, path, exact.map(|route| &route.matcher));
         let route = variant.and_then(|index| self.routes.get(index)).or(exact)?;
         let params = route.matcher.path.params(path);
         Some(MatchedRoute { route, params })

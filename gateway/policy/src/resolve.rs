@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use crate::guard::Mode;
 use crate::path::{AmbiguousPaths, PathError, canonical};
+use crate::pattern::Segment;
 use crate::policy::{MatchedRoute, PolicySet, Route};
 use crate::readings;
 
@@ -54,9 +55,7 @@ impl PolicySet {
         method: &str,
         sent: &str,
     ) -> Result<ResolvedPath<'_>, PathRefusal> {
-        let route_of = |reading: &str| {
-            self.matcher.find(host, method, reading).and_then(|index| self.routes.get(index))
-        };
+        let route_of = |reading: &str| Some(self.route(host, method, reading)?.route);
         let error = match canonical(sent) {
             Ok(filed) => {
                 let matched = self.route(host, method, &filed);
@@ -81,7 +80,11 @@ impl PolicySet {
             AmbiguousPaths::Allow => false,
             AmbiguousPaths::Refuse => return Err(error.into()),
         };
-        let all = readings::of_ambiguous(sent, is_ambiguous).ok_or(PathRefusal::TooManyReadings)?;
+        // A route for a whole tree does not say how the upstream reads the paths of other routes in it.
+        let is_tree =
+            matches!(matched.route.matcher.path.segments().last(), Some(Segment::Rest(_)));
+        let all = readings::of_ambiguous(sent, is_ambiguous || is_tree)
+            .ok_or(PathRefusal::TooManyReadings)?;
         let is_harmless = |other: &Arc<Route>| {
             !is_other_guard(other, matched.route, method)
                 && other.upstream.name == matched.route.upstream.name

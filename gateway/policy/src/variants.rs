@@ -1,8 +1,7 @@
 //! `match.variants`: a guarded route also takes its path in another letter case, and with or without
 //! a final slash. Express, ASP.NET and others treat these as one path.
 //!
-//! Such a route takes only requests that would pass unguarded or have no route. So the setting never
-//! moves a request away from its records.
+//! Such a route takes only requests that would have no route, or a less specific one.
 
 use crate::guard::Guard;
 use crate::matcher::{Matcher, RouteMatch};
@@ -39,10 +38,9 @@ impl Variants {
         host: &str,
         method: &str,
         path: &str,
-        exact: Option<(&RouteMatch, Option<&Guard>)>,
+        exact: Option<&RouteMatch>,
     ) -> Option<usize> {
-        let is_guarded = exact.is_some_and(|(_, guard)| guard.is_some());
-        if self.routes.is_empty() || is_guarded || SAFE_METHODS.contains(&method) {
+        if self.routes.is_empty() || SAFE_METHODS.contains(&method) {
             return None;
         }
         let folded = path.to_ascii_lowercase();
@@ -50,8 +48,8 @@ impl Variants {
         let found = [toggled, folded]
             .into_iter()
             .filter_map(|path| self.routes.get(self.matcher.find(host, method, &path)?));
-        // An unguarded route that is at least as specific is an exception that the operator has made.
-        let least = exact.map_or(0, |(matcher, _)| fixed_segments(&matcher.path) + 1);
+        // A route that is at least as specific is an exception that the operator has made.
+        let least = exact.map_or(0, |matcher| fixed_segments(&matcher.path) + 1);
         found
             .filter(|(_, fixed)| *fixed >= least)
             .max_by_key(|(_, fixed)| *fixed)

@@ -63,8 +63,8 @@ use self::contract::ContractRequest;
 use self::cors::CorsRequest;
 use self::forward::Forwarded;
 pub(crate) use self::identity::{
-    Compat, Derivation, DerivationError, DerivationSettings, NoKey, PluginCall, PluginOutput,
-    SAFE_METHOD, derivation_of, fingerprint_parts, retention_of, run_plugins,
+    Compat, Derivation, DerivationSettings, NoKey, PluginCall, PluginOutput, SAFE_METHOD,
+    derivation_of, fingerprint_parts, retention_of, run_plugins,
 };
 pub(crate) use self::lookup::identities_for_key;
 use self::present::RpcRequest;

@@ -15,9 +15,9 @@ use oncegate_policy::{FingerprintMode, Guard, Route, ScopeSource};
 use crate::auth::Authenticator;
 use crate::epoch;
 use crate::exchange::{
-    Compat, Derivation, DerivationError, DerivationSettings, NoKey, PluginCall, PluginOutput,
-    SAFE_METHOD, check_derived_key, derivation_of, filed_path, find_route, fingerprint_parts,
-    host_name, retention_of, run_plugins, view_of,
+    Compat, Derivation, DerivationSettings, NoKey, PluginCall, PluginOutput, SAFE_METHOD,
+    check_derived_key, derivation_of, filed_path, find_route, fingerprint_parts, host_name,
+    retention_of, run_plugins, view_of,
 };
 use crate::fingerprint::{LargeValues, fingerprint_of};
 use crate::generation::Generation;
@@ -146,7 +146,7 @@ pub async fn explain(
             untracked("no plugin found a key; missing_key = forward")
         }
         Err(NoKey::Unprotected(SAFE_METHOD)) => untracked("a safe method: passed through"),
-        Err(NoKey::Unprotected(_)) if guard.only_forms && explanation.plugins.is_empty() => {
+        Err(NoKey::Unprotected("bypass")) if guard.only_forms => {
             untracked("not the submission of a form; only_forms = true")
         }
         Err(NoKey::Unprotected(why)) => {
@@ -233,7 +233,7 @@ fn track(
     };
     let derivation = match derivation_of(settings, rule, output, Compat::Current) {
         Ok(derivation) => derivation,
-        Err(why @ DerivationError::NoScope(_)) if guard.forwards_without_scope() => {
+        Err(why) if why.lacks_scope() && guard.forwards_without_scope() => {
             let field = if guard.missing_scope.is_some() { "missing_scope" } else { "missing_key" };
             return KeyResult::Untracked(format!("{why}; {field} = forward"));
         }

@@ -43,7 +43,7 @@ pub(crate) fn read(operation: &str) -> Option<Inline> {
                     keys.extend(arguments.iter().filter_map(literal_key));
                 }
                 has_arguments |= !is_directive;
-                values += &format!("{name}({})", joined(&arguments));
+                values += &format!("{}({})", core::mem::take(&mut name), joined(&arguments));
             }
             "{" if has_arguments => reader.skip_selection()?,
             "{" => depth += 1,

@@ -60,6 +60,13 @@ pub(crate) fn interpret(settings: &Settings) -> Result<Option<Interpretation>, S
             Some(_) => {}
         }
     }
+    // A2A streams many results. Reading the request for each would take its size times their number.
+    let is_result = |message: &Message<'_>| matches!(message.kind, Kind::Result(_));
+    if let (Dialect::JsonRpc, true, Some(messages)) = (settings.dialect, head.is_stream, &messages)
+        && messages.iter().all(is_result)
+    {
+        return Ok(Some(interpretation(Meaning::Store, false)));
+    }
     let body = request_body()?;
     let request = Request::read(&body, settings);
     let messages = messages.unwrap_or_default();
@@ -177,7 +184,8 @@ fn of_error(error: Json<'_>, head: Head, settings: &Settings) -> Option<Meaning>
     let is_standard =
         [PARSE_ERROR, INVALID_REQUEST, METHOD_NOT_FOUND, INVALID_PARAMS].contains(&code);
     let is_proof = match settings.dialect {
-        Dialect::JsonRpc => is_standard,
+        // In a stream, earlier messages may have shown that the method runs.
+        Dialect::JsonRpc => is_standard && !head.is_stream,
         Dialect::Mcp if MCP_CALL_AGAIN.contains(&code) => true,
         // In a stream, earlier messages may have shown that the tool runs.
         Dialect::Mcp => is_standard && !head.is_stream && is_before_the_tool(error),

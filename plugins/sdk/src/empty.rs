@@ -31,7 +31,8 @@ impl EmptyValues {
     }
 }
 
-/// Whether the part says who calls what, and is usually equal for many operations.
+/// Whether the part says who calls what, and is equal for many operations. A path or a query may
+/// identify one, as in `/orders/42/refund`.
 fn is_context(part: &Part) -> bool {
     matches!(
         part,
@@ -39,8 +40,6 @@ fn is_context(part: &Part) -> bool {
             | Part::Bytes(_)
             | Part::Method
             | Part::Route
-            | Part::Path
-            | Part::Query
             | Part::Principal
             | Part::MediaType
     )
@@ -86,7 +85,8 @@ mod tests {
         let empty = Part::FormField("empty".into());
         for (key, by_default, if_each_is_missing) in [
             ("form:empty", true, true),
-            ("method path principal text:a form:empty", true, true),
+            ("method route principal text:a form:empty", true, true),
+            ("path form:empty", false, true),
             ("form:order form:empty", false, true),
             ("path-param:order form:empty", false, true),
             ("body form:empty", false, true),

@@ -84,8 +84,8 @@ table! {
             absent "refused; with a cookie, as `missing_key`";
             example "forward";
         },
-        /// With `true`, only HTML forms are guarded. Other bodies, and calls that a browser marks as those
-        /// of a script, are forwarded unprotected and counted.
+        /// With `true`, only HTML forms need a key or get a derived one. Other bodies, and calls that a
+        /// browser marks as those of a script, are forwarded unprotected unless the client sends a key.
         "only_forms" => only_forms: bool { default false; },
         /// With `true` you state that a retry has the same `Authorization` as its first attempt. It only
         /// ends the warning about refreshed tokens.

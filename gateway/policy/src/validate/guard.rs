@@ -14,6 +14,7 @@ use crate::document::route::{EXPIRED_STATUS, RouteDocument, ScopeField, SettleDo
 use crate::guard::{Guard, Mode};
 use crate::headers::ReplayDrop;
 use crate::key_rule::{Overlap, ScopeSource};
+use crate::stream::OnDisconnect;
 
 /// Returns `None` if the scope is missing or invalid.
 pub(super) fn guard(
@@ -77,6 +78,12 @@ pub(super) fn guard(
         ),
         mode: document.mode.value,
     };
+    if guard.answer_within.is_some() && guard.stream.on_disconnect == OnDisconnect::Cancel {
+        report.problem(
+            &place.member("answer_within", place.origin.clone()),
+            "must not be set with `stream.on_disconnect = \"cancel\"`: the client is told that the operation goes on, and its stream would be cancelled",
+        );
+    }
     let plugins = guard.plugins.iter().filter_map(|name| references.plugins.get(name)?.1.as_ref());
     for (field, note) in webhooks::advice(plugins, &guard, explicit) {
         report.warn(&place.member(field, place.origin.clone()), note);

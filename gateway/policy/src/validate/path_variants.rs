@@ -35,7 +35,7 @@ pub(super) fn warn(routes: &[CheckedRoute], report: &Report) {
             let Some(matched) = matcher.find(host, method, &path) else { continue };
             let unguarded = known[matched].1;
             if unguarded.guard.is_some()
-                || loose.find(host, method, &path, Some(unguarded.matcher_and_guard())).is_some()
+                || loose.find(host, method, &path, Some(&unguarded.matcher)).is_some()
                 || !share_endpoint(&unguarded.upstream, &guarded.upstream)
             {
                 continue;

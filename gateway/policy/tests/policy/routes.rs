@@ -178,3 +178,12 @@ fn a_guarded_route_must_name_its_scope() {
     let guard = loaded.policy.routes[0].guard.as_ref().expect("guarded");
     assert_eq!(guard.scope, ScopeSource::Shared);
 }
+
+#[test]
+fn a_route_that_cancels_streams_cannot_promise_to_go_on() {
+    let route = "[[route]]\noperation = \"a\"\nmatch = { path = \"/a\" }\nupstream = \"u\"\nkey = [\"k\"]\n\
+                 scope = \"shared\"\nanswer_within = \"1s\"\nstream = { on_disconnect = \"cancel\" }\n";
+    assert!(
+        problems(&[("a.toml", &[BASE, route].concat())], &[]).contains("answer_within: must not")
+    );
+}

@@ -152,7 +152,7 @@ impl Protocol {
         match finding {
             Finding::Plugin(meaning) => Some(Judgement::of(meaning, Proof::Protocol)),
             Finding::Rpc(ending) => Some(ending.judge(table)),
-            Finding::Malformed => Some(Judgement::Unknown),
+            Finding::Unanswered | Finding::Malformed => Some(Judgement::Unknown),
             Finding::Nothing => self.document()?.judge(head.status.as_u16(), body, by_status),
         }
     }

@@ -114,7 +114,7 @@ async fn decide(
 ) -> Disposition {
     let guard = context.guard();
     let status = head.status.as_u16();
-    let keep = may_keep(guard, &head.headers);
+    let keep = may_keep(guard, &head.headers) && finding != Finding::Unanswered;
     let operation = context.operation();
     let disposition = |judgement: Judgement, keep, retention| {
         if let Judgement::Release(proof) = judgement {
@@ -158,7 +158,7 @@ async fn decide(
     }
 }
 
-/// The meaning of an answer by its head alone, for shadow mode.
+/// The meaning of an answer by its head alone, for streams and shadow mode.
 pub(super) fn by_head(guard: &Guard, request: &HeaderMap, head: &Parts) -> Meaning {
     inner_gateway_meaning(&head.headers).unwrap_or_else(|| {
         let status = head.status.as_u16();

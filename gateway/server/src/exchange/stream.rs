@@ -20,7 +20,7 @@ use http::response::Parts;
 use http::{HeaderValue, Response, header};
 use oncegate_core::{Identity, UnknownReason};
 use oncegate_http::upstream::ResponseBody;
-use oncegate_policy::InFlight;
+use oncegate_policy::{InFlight, Meaning};
 use tokio::sync::oneshot;
 
 pub(super) use self::join::Joiner;
@@ -52,10 +52,16 @@ pub(super) fn begin(
     keyed.buffered.free_body();
     let charge = context.gateway.overload.stream_charge();
     let (writer, reader) = Buffer::open(context.guard().max_answer, charge);
-    let (late_outcome, outcome) = oneshot::channel();
-    let running = Running::new(&keyed, &permit, &head, writer, late_outcome);
+    // The status, or an inner gateway, may show already that the answer is not final.
+    let outcome = match settle::by_head(context.guard(), &keyed.buffered.parts.headers, &head) {
+        Meaning::Store => Outcome::Fresh,
+        Meaning::Release => Outcome::Released,
+        Meaning::Unknown => Outcome::Unknown,
+    };
+    let (sender, late_outcome) = oneshot::channel();
+    let running = Running::new(&keyed, &permit, &head, outcome, writer, sender);
     let own = Box::new(head.clone());
-    let kept_for = Some(keyed.plan.primary.retention);
+    let kept_for = (outcome == Outcome::Fresh).then_some(keyed.plan.primary.retention);
     context.gateway.spawn_tracked(Box::pin(async move {
         let Running { context, writer, .. } = &running;
         let ending =
@@ -64,8 +70,8 @@ pub(super) fn begin(
     }));
     let body = join::body_of(&head.headers, join::Source::Local(reader));
     let content = ReplyContent::Answer(Box::new(head), body);
-    let reply = respond::fresh(Recorded { context, outcome: Outcome::Fresh, content, kept_for });
-    Reply { late_outcome: Some(outcome), ..reply }
+    let reply = respond::fresh(Recorded { context, outcome, content, kept_for });
+    Reply { late_outcome: Some(late_outcome), ..reply }
 }
 
 /// A stream whose record is not settled yet. If it is dropped, so is its permit, and the outcome is
@@ -84,6 +90,7 @@ impl Running {
         keyed: &Keyed,
         permit: &Dispatched,
         head: &Parts,
+        outcome: Outcome,
         writer: Writer,
         late_outcome: oneshot::Sender<LateOutcome>,
     ) -> Self {
@@ -91,6 +98,7 @@ impl Running {
         let (gateway, guard) = (&context.gateway, context.guard());
         gateway.metrics.streams_running.inc();
         let may_join = context.protocol().in_flight(guard) != InFlight::Conflict
+            && outcome == Outcome::Fresh
             && settle::may_keep(guard, &head.headers);
         let mut offered = Vec::new();
         for claimed in permit.reservation().records.iter().filter(|_| may_join) {

@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 
 use super::compat::Compat;
 use super::credential::ScopeBasis;
-use super::scope::scope_of;
+use super::scope::{UNUSABLE, scope_of};
 use crate::overload::ScopeDigest;
 
 /// The result of the plugin that found a key.
@@ -55,6 +55,14 @@ pub(crate) enum DerivationError {
     /// A part that the plugin named does not resolve.
     #[error("a part does not resolve: {0}")]
     BadPart(#[from] plugin_host::PartError),
+}
+
+impl DerivationError {
+    /// Whether the request names no caller. One whose credential cannot be a scope is never forwarded as
+    /// anonymous: no request of that API would be protected.
+    pub(crate) fn lacks_scope(&self) -> bool {
+        matches!(self, Self::NoScope(source) if !source.starts_with(UNUSABLE))
+    }
 }
 
 /// The inputs that are the same for all requests of a generation.

@@ -49,9 +49,7 @@ pub(crate) async fn run_plugins(
     mut observe: impl FnMut(PluginCall<'_>) + Send,
 ) -> Result<PluginOutput, NoKey> {
     let is_read = is_read(guard, &view.method, &view.headers);
-    if guard.only_forms && !is_form_submission(&view.headers) {
-        return Err(NoKey::Unprotected("bypass"));
-    }
+    let is_no_form = guard.only_forms && !is_form_submission(&view.headers);
     let mut body_error = None;
     for (position, name) in plugins.iter().enumerate() {
         let Some(plugin) = generation.plugin(name) else {
@@ -79,7 +77,7 @@ pub(crate) async fn run_plugins(
         let took = began.elapsed();
         observe(PluginCall { plugin: name, view: &view, result: &result, took });
         match result {
-            Ok(decision) if is_read && imposes_key(&decision) => {}
+            Ok(decision) if (is_read || is_no_form) && imposes_key(&decision) => {}
             Ok(Decision::Track(tracking)) => {
                 return Ok(PluginOutput { plugin: position, tracking, view });
             }
@@ -101,6 +99,7 @@ pub(crate) async fn run_plugins(
     }
     Err(match guard.missing_key {
         MissingKey::Reject | MissingKey::Forward if is_read => NoKey::Unprotected(SAFE_METHOD),
+        MissingKey::Reject | MissingKey::Forward if is_no_form => NoKey::Unprotected("bypass"),
         MissingKey::Reject => {
             let problem = Problem::key_missing(&expected_sources(generation, plugins));
             NoKey::Refused(with_cause(problem, body_error))

@@ -15,6 +15,9 @@ use crate::cookies;
 /// Differs from the module path, because logs and `RUST_LOG` filters depend on this name.
 const LOG_TARGET: &str = "oncegate_server::exchange::derive::scope";
 
+/// What a request lacks whose credential cannot be a scope.
+pub(super) const UNUSABLE: &str = "credential that stays the same on a retry";
+
 /// Enough for a scope with an API key.
 const USUAL_BYTES: usize = 96;
 
@@ -123,9 +126,7 @@ fn describe_missing(source: &ScopeSource) -> String {
 
 /// Completes the sentence "The request has no …".
 fn changing(name: &str) -> String {
-    format!(
-        "credential that stays the same on a retry (its {name} header is made anew for each request)"
-    )
+    format!("{UNUSABLE} (its {name} header is made anew for each request)")
 }
 
 /// Warns once for the process: the cause is the clients' scheme, not one request.

@@ -418,7 +418,9 @@ fn is_webhook(context: &Context, rule: KeyRule<'_>, output: &PluginOutput) -> bo
 
 fn refusal(context: &Context, why: DerivationError) -> NoKey {
     match why {
-        DerivationError::NoScope(_) if context.guard().forwards_without_scope() => {
+        DerivationError::NoScope(_)
+            if why.lacks_scope() && context.guard().forwards_without_scope() =>
+        {
             NoKey::Unprotected("missing-scope")
         }
         DerivationError::NoScope(source) => NoKey::Refused(Problem::ScopeMissing(source)),

@@ -22,6 +22,9 @@ pub(crate) enum Finding {
     Nothing,
     Plugin(Meaning),
     Rpc(RpcEnding),
+    /// The stream has ended without the message that answers the request. The outcome is unknown, and a
+    /// replay would leave the retry waiting.
+    Unanswered,
     /// The answer breaks the rules of its framing, so the outcome is unknown.
     Malformed,
 }
@@ -178,6 +181,9 @@ impl<'a> Inspector<'a> {
             Mode::Messages(_, mut meanings) => {
                 if let (Some(plugin), None) = (plugin, meanings.strictest) {
                     meanings.add(plugin, head, Some(Bytes::new())).await;
+                    if meanings.strictest == Some(Meaning::Unknown) {
+                        return Finding::Unanswered;
+                    }
                 }
                 meanings.finding()
             }

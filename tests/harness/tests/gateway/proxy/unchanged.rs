@@ -190,3 +190,46 @@ async fn other_safe_methods_pass_unless_the_route_or_the_client_asks_for_a_guard
     }
     assert_eq!(world.upstream.runs(), 12 + 4);
 }
+
+/// As `oncegate init` writes them: a route for forms on all paths, and a narrower one.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_spelling_slips_from_a_narrow_route_to_one_for_all_paths() {
+    let world = World::start(StoreKind::Embedded, |upstream| {
+        let pay =
+            Route::guarded("pay", "/").set("match", "{ path = \"/api/pay\", variants = true }");
+        let forms = catch_all("form").set("ambiguous_paths", "\"allow\"");
+        plugins(upstream).route(pay).route(forms)
+    })
+    .await;
+    for path in ["/API/pay", "/api/pay/", "/API/pay;x", "/api//pay/", "/api%2Fpay", "/Api%2Fpay/"] {
+        assert_eq!(world.send(Request::post(path).json(BODY)).await.status, 400, "{path}");
+    }
+    assert_eq!(world.send(Request::post("/@scope%2Fname").json(BODY)).await.status, 201);
+    assert_eq!(world.upstream.runs(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_route_for_forms_honours_a_sent_key_and_derives_none_for_other_bodies() {
+    let route = catch_all("derived").set("key", "[\"client-key\", \"derived\"]");
+    let world = world_of(route.set("only_forms", "true")).await;
+    let first = world.send(Request::post("/star").key(KEY).json(BODY)).await;
+    world.send(Request::post("/star").key(KEY).json(BODY)).await.is_replay_of(first.is_fresh(201));
+    for _ in 0..2 {
+        assert_eq!(
+            world.send(Request::post("/star").json(BODY)).await.outcome(),
+            Some("unprotected")
+        );
+    }
+    assert_eq!(world.upstream.runs(), 3);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_credential_that_cannot_be_a_scope_does_not_pass_as_anonymous() {
+    let route = catch_all("client-key").set("scope", "{ header = \"Authorization\" }");
+    let world = world_of(route.set("missing_scope", "\"forward\"")).await;
+    let request = || Request::post("/pay").key(KEY).json(BODY);
+    assert_eq!(world.send(request()).await.outcome(), Some("unprotected"));
+    let signed = request().header("Authorization", "Signature signature=\"x\"");
+    world.send(signed).await.is_problem(401, "scope-missing", "same-key");
+    assert_eq!(world.upstream.runs(), 1);
+}

@@ -180,3 +180,15 @@ async fn a_whole_batch_can_be_one_operation() {
     answered(&world, &batch, &json!([error(1, -32601), result(2, json!("done"))])).await;
     assert_ne!(retry_outcome(&world, &batch).await, RUNS);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_standard_error_in_a_stream_frees_no_key() {
+    let world = start(StoreKind::Embedded).await;
+    let key = world.new_key();
+    let (reader, mut call) = world.execute(Http1, &post("rpc", &transfer(1, &key))).await;
+    call.head(200, &[("content-type", "text/event-stream")]).await;
+    call.send(format!("data: {}\n\n", error(1, -32602))).await;
+    call.end().await;
+    reader.finish().await;
+    assert_eq!(retry_outcome(&world, &post("rpc", &transfer(2, &key))).await, "unknown");
+}

@@ -257,3 +257,16 @@ async fn a_message_beyond_max_answer_is_delivered_and_does_not_end_the_call() {
         assert_refusal(&world.retry(&tool(2, params)).await, 2, &["tombstone", "unknown"]);
     }
 }
+
+/// A replay of such a stream would have nothing for the retry's id, and the SDK would wait for ever.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_retry_of_a_stream_that_ended_without_its_result_is_refused() {
+    let world = start(StoreKind::Embedded).await;
+    let params = email(&world.new_key());
+    let (reader, mut call) = world.execute(Http1, &tool(1, params.clone())).await;
+    call.head(200, &[EVENTS]).await;
+    call.send(log_event()).await;
+    call.end().await;
+    reader.finish().await;
+    assert_refusal(&world.retry(&tool(2, params)).await, 2, &["unknown"]);
+}

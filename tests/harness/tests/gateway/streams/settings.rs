@@ -132,3 +132,19 @@ async fn streams_flow_unchanged_in_shadow_mode_and_without_a_key() {
     assert!(matches!(retry.outcome(), Some("replayed" | "tombstone")), "{retry:?}");
     assert!(retry.status == 409 || retry.text() == [ONE, TWO].concat(), "{retry:?}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stream_whose_head_shows_an_unknown_outcome_is_not_called_fresh() {
+    let world = LiveWorld::start(StoreKind::Embedded, &[LiveWorld::route("chat")]).await;
+    let request = world.request("chat");
+    let (reader, mut call) = world.execute(Http1, &request).await;
+    call.head(200, &[EVENTS, ("idempotency-status", "unknown")]).await;
+    call.send(ONE).await;
+    call.end().await;
+    let first = reader.finish().await;
+    assert_eq!(
+        (first.outcome(), first.headers.has("idempotency-expires")),
+        (Some("unknown"), false)
+    );
+    assert_eq!(world.retry(&request).await.outcome(), Some("unknown"));
+}
