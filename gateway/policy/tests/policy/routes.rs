@@ -7,7 +7,7 @@ use oncegate_policy::{
     ScopeSource,
 };
 
-use crate::support::{load_files, load_valid, policy_with, problems};
+use crate::support::{BASE, load_files, load_valid, policy_with, problems};
 
 #[test]
 fn a_minimal_route_gets_the_documented_defaults() {
