@@ -42,7 +42,12 @@ async fn an_empty_value_is_no_key() {
     for (component, config, request) in [
         ("json-fields", r#"{ fields = ["/key"], optional = ["/customer"] }"#, json()),
         ("json-fields", r#"{ fields = ["/customer", "/key"], empty_is_missing = true }"#, json()),
-        ("composite", r#"{ key = ["path", "form:token"] }"#, form("b", "", "a")),
+        ("composite", r#"{ key = ["route", "form:token"] }"#, form("b", "", "a")),
+        (
+            "composite",
+            r#"{ key = ["path", "form:token"], empty_is_missing = true }"#,
+            form("b", "", "a"),
+        ),
         ("fingerprint", r#"{ parts = ["header:X-Id"] }"#, json().header("X-Id", "")),
         ("composite", r#"{ key = ["query:id"] }"#, Request::post(&format!("{PAYMENTS}?id="))),
         ("webhook-id", r#"{ style = "stripe" }"#, order(r#"{"id":""}"#)),
