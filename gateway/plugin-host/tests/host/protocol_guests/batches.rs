@@ -124,7 +124,8 @@ async fn a_whole_batch_is_one_operation_in_any_order() {
         (JSON, batch([error("1", -32602, "x"), error("2", -32602, "x")]), Release),
         (JSON, batch([error("1", -32602, "x"), result("2", "0")]), Store),
         (JSON, batch([result("1", "0")]), Unknown),
-        (EVENTS, error("1", -32602, "x"), Store),
+        (EVENTS, error("1", -32602, "x"), Unknown),
+        (EVENTS, result("1", "0"), Store),
     ] {
         assert_eq!(rpc.meaning(&first, &answer(200, kind, &body)).await, Some(expected), "{body}");
     }
