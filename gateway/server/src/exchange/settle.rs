@@ -158,16 +158,21 @@ async fn decide(
     }
 }
 
-/// The meaning of an answer by its head alone, for streams and shadow mode.
-pub(super) fn by_head(guard: &Guard, request: &HeaderMap, head: &Parts) -> Meaning {
-    inner_gateway_meaning(&head.headers).unwrap_or_else(|| {
+/// The outcome of an answer by its head alone, for streams and shadow mode.
+pub(super) fn outcome_by_head(guard: &Guard, request: &HeaderMap, head: &Parts) -> Outcome {
+    let meaning = inner_gateway_meaning(&head.headers).unwrap_or_else(|| {
         let status = head.status.as_u16();
         let page = proxies::ErrorPage::new(status, &head.headers, None);
         // Only the body can show a refused stream.
         let delivery = page.delivery(false).map(|(_, delivery)| delivery);
         let demand = demand::proof(request, head, None);
         guard.settle.judge(status, evidence(head, &page, delivery, demand)).meaning()
-    })
+    });
+    match meaning {
+        Meaning::Store => Outcome::Fresh,
+        Meaning::Release => Outcome::Released,
+        Meaning::Unknown => Outcome::Unknown,
+    }
 }
 
 fn evidence(

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use http::{Response, header};
 use oncegate_core::{Answer, OnUnknown, ReserveVerdict};
 use oncegate_http::upstream::CallError;
-use oncegate_policy::{Meaning, OnDisconnect};
+use oncegate_policy::OnDisconnect;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
 
@@ -145,11 +145,7 @@ async fn call(
                 (true, OnDisconnect::Cancel) => DrainLimit::For(stream::CANCEL_DELAY),
             };
             let (head, body) = pass::streamed_response(response, &route.upstream).into_parts();
-            let outcome = match settle::by_head(context.guard(), &parts.headers, &head) {
-                Meaning::Store => Outcome::Fresh,
-                Meaning::Release => Outcome::Released,
-                Meaning::Unknown => Outcome::Unknown,
-            };
+            let outcome = settle::outcome_by_head(context.guard(), &parts.headers, &head);
             let limit = context.guard().max_answer;
             let tee = Tee::new(&context.gateway.tasks, &head, body, limit, drain_limit, sender);
             let response = Response::from_parts(head, Body::new(tee));

@@ -20,7 +20,7 @@ use http::response::Parts;
 use http::{HeaderValue, Response, header};
 use oncegate_core::{Identity, UnknownReason};
 use oncegate_http::upstream::ResponseBody;
-use oncegate_policy::{InFlight, Meaning};
+use oncegate_policy::InFlight;
 use tokio::sync::oneshot;
 
 pub(super) use self::join::Joiner;
@@ -53,11 +53,7 @@ pub(super) fn begin(
     let charge = context.gateway.overload.stream_charge();
     let (writer, reader) = Buffer::open(context.guard().max_answer, charge);
     // The status, or an inner gateway, may show already that the answer is not final.
-    let outcome = match settle::by_head(context.guard(), &keyed.buffered.parts.headers, &head) {
-        Meaning::Store => Outcome::Fresh,
-        Meaning::Release => Outcome::Released,
-        Meaning::Unknown => Outcome::Unknown,
-    };
+    let outcome = settle::outcome_by_head(context.guard(), &keyed.buffered.parts.headers, &head);
     let (sender, late_outcome) = oneshot::channel();
     let running = Running::new(&keyed, &permit, &head, outcome, writer, sender);
     let own = Box::new(head.clone());
