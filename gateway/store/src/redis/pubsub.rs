@@ -7,6 +7,7 @@
 //! - **Messages between gateways** (see [`Subscription`]), which [`super::publisher`] sends.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
@@ -25,6 +26,8 @@ pub(super) struct Subscriptions {
     task: JoinHandle<()>,
     /// How long a caller waits for the task, which may have to connect before it subscribes.
     patience: Duration,
+    /// An aborted task runs until its next wait, and may still accept a subscription.
+    is_closed: AtomicBool,
 }
 
 impl Subscriptions {
@@ -34,13 +37,19 @@ impl Subscriptions {
         let channels = Arc::new(Channels::new(requests));
         let task =
             SubscriberTask::new(Arc::downgrade(router), Arc::clone(server), Arc::clone(&channels));
-        Self { channels, task: tokio::spawn(task.run(inbox)), patience: server.timeout * 3 }
+        Self {
+            channels,
+            task: tokio::spawn(task.run(inbox)),
+            patience: server.timeout * 3,
+            is_closed: AtomicBool::new(false),
+        }
     }
 
     /// Once this has returned, no ending is missed while the connection lasts.
     pub(super) async fn watch(&self, channel: String) -> Result<Watch, Error> {
         let (done, subscribed) = oneshot::channel();
         let watch = self.channels.watch(channel, done);
+        self.check_open()?;
         match tokio::time::timeout(self.patience, subscribed).await {
             Ok(Ok(Ok(()))) => Ok(watch),
             Ok(Ok(Err(error))) => Err(error),
@@ -53,6 +62,7 @@ impl Subscriptions {
     pub(super) async fn subscribe(&self, channel: String) -> Result<Subscription, Error> {
         let (done, subscribed) = oneshot::channel();
         let subscription = self.channels.subscribe(channel, done);
+        self.check_open()?;
         match tokio::time::timeout(self.patience, subscribed).await {
             Ok(Ok(Err(error))) if error.kind() == ErrorKind::Denied => Err(error),
             Ok(Err(_gone)) => Err(Error::closed()),
@@ -60,7 +70,13 @@ impl Subscriptions {
         }
     }
 
+    /// Call it after adding a listener: then either this fails, or `close` ends the listener.
+    fn check_open(&self) -> Result<(), Error> {
+        if self.is_closed.load(Ordering::SeqCst) { Err(Error::closed()) } else { Ok(()) }
+    }
+
     pub(super) fn close(&self) {
+        self.is_closed.store(true, Ordering::SeqCst);
         self.task.abort();
         self.channels.clear();
     }
