@@ -189,9 +189,9 @@ events-test: setup-events build-events
 
 # What `oncegate-events` costs and how fast it is, beside a consumer that was written by hand; last line:
 # `targets met: K of N`. Some: make bench-events BENCH="--only E1 --rounds 15"
-bench-events: setup-events
+bench-events: setup-events setup-release
 	$(CARGO) build --locked --workspace --bin bench-events
-	$(CARGO) build --locked --profile measured --package oncegate-events --package oncegate-events-yardstick
+	@deploy/release.sh events
 	@$(BUILT)/bench-events $(BENCH)
 
 # Real clients of HTTP, gRPC, model APIs, MCP and SOAP against the gateway: all, some, or those of CI, as in
@@ -226,10 +226,10 @@ build-run:
 build-events:
 	$(CARGO) build --locked --workspace --bin oncegate --bin oncegate-events --bin events
 
-# The gateway as it is released, in 30 to 40 minutes the first time, and what measures it. Without the
+# The gateway as it is released, and what measures it: about half an hour the first time. Without the
 # tests, whose features would be in what is measured.
 build-release: setup-bench
-	$(CARGO) build --release --locked --package oncegate-bench --features aws-lc
+	$(CARGO) build --release --locked --package oncegate-bench
 	@deploy/release.sh
 
 setup-%:

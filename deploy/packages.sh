@@ -3,7 +3,7 @@
 # package and an image for each, and a Helm chart. Then installs each into an empty place and lets it do its
 # main job there.
 #
-#   deploy/packages.sh                            builds the static programs first, which takes long
+#   deploy/packages.sh                            packs the programs of deploy/release.sh, which takes long
 #   deploy/packages.sh PROGRAM [EVENTS_PROGRAM]   packs these, which must be static as well; builds one that
 #                                                 is empty or left out
 set -euo pipefail
@@ -12,10 +12,8 @@ target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 out=$target/packages
 machine=$(uname -m)
 
-# On musl a static program resolves names by itself. With glibc it would need that library's files.
-musl=$machine-unknown-linux-musl
-program=$(realpath -m "${1:-$target/$musl/release/oncegate}")
-events=$(realpath -m "${2:-$target/$musl/release/oncegate-events}")
+program=$(realpath -m "${1:-$target/release/oncegate}")
+events=$(realpath -m "${2:-$target/release/oncegate-events}")
 
 must_be_static() { # program
   local headers
@@ -30,12 +28,12 @@ must_be_static() { # program
 [ -z "${2:-}" ] || must_be_static "$events"
 
 if [ -z "${1:-}" ]; then
-  cargo build --release --locked --target "$musl" --package oncegate --features aws-lc --bin oncegate
+  tests/setup.sh bench
+  deploy/release.sh gateway
   must_be_static "$program"
 fi
 if [ -z "${2:-}" ]; then
-  # librdkafka's `configure` ignores Cargo's target and takes its compiler from CC.
-  CC=musl-gcc HOST_CC=cc cargo build --release --locked --target "$musl" --package oncegate-events
+  deploy/release.sh events
   must_be_static "$events"
 fi
 
@@ -114,5 +112,7 @@ image oncegate-events deploy/events/Dockerfile
 target/deploy-check/bin/helm package deploy/helm/oncegate --destination "$out" --version "$version" \
   --app-version "$version" >/dev/null
 
+# `make bench` prints the same digest.
+echo "packages: oncegate has the digest sha256:$(sha256sum <"$program" | cut -d' ' -f1)"
 (cd "$out" && sha256sum -- * >"$scratch/sums" && mv "$scratch/sums" SHA256SUMS)
 target/deploy-check/bin/python deploy/packages/try.py "$out"

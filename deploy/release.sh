@@ -1,36 +1,66 @@
 #!/usr/bin/env bash
-# Builds the gateway with profile-guided optimisation, which saves a sixth of the CPU time of a
-# request. The first build collects a profile under the loads of `make bench`, and the second uses it.
-# The result is `release/oncegate` in the target directory.
+# Builds the programs that are both released and measured, each together with its yardsticks, and copies
+# them to `release` in the target directory: `release.sh [gateway|events]`.
 #
-# A profile refers to symbol names, which change with every dependency. So it is collected locally,
-# once for each state of the lock file, and is not committed.
+# They are static. On musl a static program resolves names by itself; with glibc it would need that
+# library's files.
+#
+# The gateway is built twice. The first build collects a profile under the loads of `make bench`, and the
+# second is optimised with it. A profile refers to symbol names, which change with every dependency. So it is
+# collected locally, once for each state of the lock file, and is not committed.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
-built=$target/profiled
-host=$(rustc -vV | sed -n 's/^host: //p')
-state=$(cat Cargo.lock Cargo.toml rust-toolchain.toml | sha256sum | head -c 16)
-counts=$built/$state.profdata
-program=$built/$host/release/oncegate
+musl=$(uname -m)-unknown-linux-musl
+for_release=(--release --locked --target "$musl")
 
-# Symbol names must be equal in both builds. So neither has LTO in its cargo profile, and the second gets
-# it by a flag. Naming the host as the target keeps build scripts from being instrumented.
-build() { # compiler flags for everything, and for the program alone
-  CARGO_TARGET_DIR=$built CARGO_PROFILE_RELEASE_LTO=off RUSTFLAGS=$1 \
-    cargo rustc --release --locked --target "$host" --package oncegate --features aws-lc --bin oncegate -- "${@:2}"
+publish() { # target directory, programs…
+  local program
+  for program in "${@:2}"; do install -D "$1/$musl/release/$program" "$target/release/$program"; done
 }
 
-if [ ! -f "$counts" ]; then
-  build -Cprofile-generate
-  scratch=$(mktemp -d "$built/counting.XXXXXX")
-  trap 'rm -rf "$scratch"' EXIT
-  echo "release: counting under load" >&2
-  ONCEGATE_BIN=$program LLVM_PROFILE_FILE=$scratch/%m.profraw \
-    "$target/release/bench" --quick --rounds 2 --only P1,P2,P3,P5,P9,P11,P12,P13,P14 >"$scratch/said"
-  "$(rustc --print sysroot)/lib/rustlib/$host/bin/llvm-profdata" merge --sparse \
-    -o "$scratch/counts" "$scratch"/*.profraw
-  mv "$scratch/counts" "$counts"
-fi
-build "-Cprofile-use=$counts -Cembed-bitcode=yes" -Clto=fat
-cp "$program" "$target/release/oncegate"
+events() {
+  # librdkafka's `configure` ignores Cargo's target and takes its compiler from CC.
+  CC=musl-gcc HOST_CC=cc cargo build "${for_release[@]}" --package oncegate-events --package oncegate-events-yardstick
+  publish "$target" oncegate-events byhand effect
+}
+
+names() { cargo tree --locked --target "$musl" --edges normal,no-proc-macro --prefix none "$@" | cut -d' ' -f1 | sort -u; }
+
+build() { # the compiler's flag for the profile
+  local selected=(--package oncegate --package oncegate-yardsticks --features oncegate/aws-lc) profiled
+  # The compilers of plugins serve no request, and libraries in C take no flag. Both are built only once.
+  profiled=$(comm -23 <(names "${selected[@]}" | grep -v -- '-sys$') \
+    <(names --package wasmtime-internal-cranelift --package wasmtime-internal-winch --package wit-component))
+  # Cargo does not see the flags that a wrapper adds.
+  if [ -e "$built/flag" ] && [ "$(cat "$built/flag")" != "$1" ]; then
+    xargs printf -- '--package=%s\n' <<<"$profiled" | xargs cargo clean --quiet "${for_release[@]}" --target-dir "$built"
+  fi
+  mkdir -p "$built" && echo "$1" >"$built/flag"
+  RUSTC_WRAPPER=$PWD/deploy/release/rustc.sh PROFILED=${profiled//$'\n'/ } PROFILE_FLAG=$1 \
+    cargo build "${for_release[@]}" --target-dir "$built" "${selected[@]}" --bins
+  publish "$built" oncegate gwfloor hproxy
+}
+
+gateway() {
+  built=$target/profiled
+  counts=$built/$(cat Cargo.lock Cargo.toml rust-toolchain.toml | sha256sum | head -c 16).profdata
+  if [ ! -f "$counts" ]; then
+    cargo build --release --locked --package oncegate-bench
+    build -Cprofile-generate
+    scratch=$(mktemp -d "$built/counting.XXXXXX")
+    trap 'rm -rf "$scratch"' EXIT
+    echo "release: counting under load" >&2
+    env -u ONCEGATE_BIN LLVM_PROFILE_FILE="$scratch/%m.profraw" \
+      "$target/release/bench" --quick --rounds 2 --only P1,P2,P3,P5,P9,P11,P12,P13,P14,P17 >"$scratch/said"
+    "$(rustc --print target-libdir)/../bin/llvm-profdata" merge --sparse -o "$scratch/counts" "$scratch"/*.profraw
+    mv "$scratch/counts" "$counts"
+  fi
+  build "-Cprofile-use=$counts"
+}
+
+case ${1:-gateway} in
+  gateway) gateway ;;
+  events) events ;;
+  *) echo "usage: release.sh [gateway|events]" >&2 && exit 2 ;;
+esac

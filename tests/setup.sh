@@ -67,8 +67,9 @@ for purpose; do
     languages) needed+=(redis-server python3-venv) ;;
     openapi) needed+=("$node" npm) ;;
     console) needed+=(chromium npm redis-server) ;;
-    bench) needed+=("${bench[@]}") ;;
-    bench-full) needed+=("${peers[@]}" haproxy) ;;
+    release) needed+=(musl-gcc:musl-tools perl) ;;
+    bench) needed+=(musl-gcc:musl-tools "${bench[@]}") ;;
+    bench-full) needed+=(musl-gcc:musl-tools "${peers[@]}" haproxy) ;;
     bench-instructions) needed+=(valgrind redis-server "$nginx" "$lua") ;;
     conformance-peers) needed+=("${peers[@]}") ;;
     events)
@@ -77,7 +78,7 @@ for purpose; do
       ;;
     upgrades) needed+=(redis-server git faketime xz:xz-utils) ;;
     *)
-      echo "usage: setup.sh run|plugins|test|lint|edge|neighbours[-quick]|clients[-quick]|deploy|packages|languages|console|openapi|bench[-full|-instructions]|conformance-peers|events|upgrades …" >&2
+      echo "usage: setup.sh run|plugins|test|lint|edge|neighbours[-quick]|clients[-quick]|deploy|release|packages|languages|console|openapi|bench[-full|-instructions]|conformance-peers|events|upgrades …" >&2
       exit 2
       ;;
   esac
@@ -112,7 +113,7 @@ parts=(rustc)
 [ "$*" = run ] || parts+=(rustfmt clippy rust-std-wasm32-unknown-unknown)
 # deploy/release.sh needs llvm-profdata.
 if wanted bench bench-full; then parts+=(llvm-tools); fi
-if wanted packages; then parts+=("rust-std-$(uname -m)-unknown-linux-musl"); fi
+if wanted packages release bench bench-full; then parts+=("rust-std-$(uname -m)-unknown-linux-musl"); fi
 installed=$'\n'$(rustup component list --installed --toolchain "$toolchain" 2>/dev/null || true)
 options=()
 for part in "${parts[@]}"; do

@@ -1,4 +1,4 @@
-//! The programs that are measured, built like a release, and the service that they call.
+//! The programs that are measured, as they are released, and the service that they call.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -16,7 +16,7 @@ use crate::TIMEOUT;
 pub(crate) fn measured(name: &str) -> PathBuf {
     let own = std::env::current_exe().expect("a process knows its program");
     let target = own.ancestors().nth(2).expect("it lies in a folder of the target directory");
-    let path = target.join("measured").join(name);
+    let path = target.join("release").join(name);
     assert!(path.is_file(), "no {}: run `make bench-events`, which builds it", path.display());
     path
 }

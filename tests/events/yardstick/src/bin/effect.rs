@@ -26,6 +26,9 @@ struct Service {
     done: watch::Sender<u64>,
 }
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
     let takes = std::env::args().nth(1).and_then(|number| number.parse().ok());

@@ -5,7 +5,7 @@ use clap::Parser;
 use http::{Request, Response};
 use http_body_util::Either;
 use hyper::body::Incoming;
-use oncegate_bench::{Answer, Body, ServerOptions, Upstream, serve};
+use oncegate_yardsticks::{Answer, Body, ServerOptions, Upstream, serve};
 
 #[derive(Parser)]
 #[command(about = "A reverse proxy and nothing else")]

@@ -10,13 +10,13 @@ use http::response::Parts;
 use http::{HeaderName, HeaderValue, Request, Response, StatusCode};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use oncegate_bench::{Answer, Body, ServerOptions, Upstream, refuse, serve, whole};
+use oncegate_yardsticks::{Answer, Body, ServerOptions, Upstream, refuse, serve, whole};
 use redis::Script;
 use redis::aio::MultiplexedConnection;
 use sha2::{Digest, Sha256};
 
-const RESERVE: &str = include_str!("../../scripts/reserve.lua");
-const COMPLETE: &str = include_str!("../../scripts/complete.lua");
+const RESERVE: &str = include_str!("../../../scripts/reserve.lua");
+const COMPLETE: &str = include_str!("../../../scripts/complete.lua");
 
 const LEASE_MS: u64 = 30_000;
 const RETENTION_MS: u64 = 3_600_000;
