@@ -11,9 +11,9 @@
 //! record, applies the same transition as `oncegate-core`, and writes with one `SET`, so a record
 //! is never partly written. A test runs scripts and core through the same random histories.
 //!
-//! A first execution is two commands, and a replay is one. The calls of one runtime are pipelined
-//! on one connection for each primary. Replicas are never read. A call is retried only if Redis ran
-//! nothing: after `NOSCRIPT`, or after a cluster redirect (`MOVED`, `ASK`, `TRYAGAIN`). Each ending
+//! A first execution is two calls, and a replay is one. The calls of one runtime are pipelined on one
+//! connection for each primary, and may share a command ([`batch`]). Replicas are never read. A call is
+//! retried only if Redis has not run it: after a batch, `NOSCRIPT`, or after a cluster redirect (`MOVED`, `ASK`, `TRYAGAIN`). Each ending
 //! is also published to waiting callers (see [`pubsub`]), which takes less than a microsecond if
 //! there is no subscriber.
 //!
@@ -45,6 +45,7 @@
 
 mod acl;
 mod backoff;
+mod batch;
 mod breaker;
 mod channels;
 mod checks;

@@ -25,6 +25,7 @@ use tokio::time::error::Elapsed;
 use tokio::time::{Timeout, timeout_at};
 
 use super::backoff::Backoff;
+use super::batch::{Batcher, has_one_server};
 use super::breaker::{Admission, Breaker};
 use super::checks::{ServerConfig, check};
 use super::connect::{Driver, chain, connect};
@@ -80,6 +81,8 @@ struct Connection {
     /// The runtime that drives the connection and whose calls use it.
     runtime: Id,
     connection: MultiplexedConnection,
+    /// `None` if calls cannot share a command.
+    batcher: Option<Batcher>,
     read_counter: ReadCounter,
     wait_batcher: WaitBatcher,
 }
@@ -223,7 +226,7 @@ impl Node {
         snapshot.shows_health = snapshot.admission == Admission::HalfOpen
             || self.breaker.is_healthy()
             || !super::scripts::is_read(command);
-        let answer = deadline.limit(handle.connection.send_packed_command(command)).await;
+        let answer = deadline.limit(handle.send(command)).await;
         self.handle_result(snapshot, deadline, answer)
     }
 
@@ -401,6 +404,15 @@ impl Node {
 }
 
 impl ConnectionHandle {
+    async fn send(&mut self, command: &Cmd) -> RedisResult<Value> {
+        if let Some(batcher) = &self.set.connections[self.index].batcher
+            && let Some(reply) = batcher.send(command).await
+        {
+            return reply;
+        }
+        self.connection.send_packed_command(command).await
+    }
+
     pub(super) fn number(&self) -> u64 {
         self.set.number
     }
@@ -494,7 +506,8 @@ impl Supervisor {
         loop {
             match self.connect().await {
                 Ok((set, checked, drivers)) => {
-                    tracing::info!(target: LOG_TARGET, server = %self.locator, "connected to Redis");
+                    let batches = set.connections[0].batcher.is_some();
+                    tracing::info!(target: LOG_TARGET, server = %self.locator, batches, "connected to Redis");
                     let since = Instant::now();
                     let problem = self.monitor(set, checked, drivers).await;
                     backoff.record_connection(since.elapsed());
@@ -550,15 +563,21 @@ impl Supervisor {
         let address = self.locator.find(&self.server).await?;
         let here = Handle::current();
         let runtimes = std::iter::once(&here).chain(&self.server.runtimes);
-        let connections =
-            try_join_all(runtimes.map(|runtime| self.connect_on(runtime, &address))).await?;
-        let (connections, drivers): (Vec<Connection>, Vec<Driver>) =
+        let connecting = runtimes.clone().map(|runtime| self.connect_on(runtime, &address));
+        let connections = try_join_all(connecting).await?;
+        let runtimes: Vec<Handle> = runtimes.cloned().collect();
+        let (mut connections, drivers): (Vec<Connection>, Vec<Driver>) =
             connections.into_iter().unzip();
         let mut connection = connections[0].connection.clone();
         let preparing = self.prepare(&mut connection, &address);
-        let checked = tokio::time::timeout(timeout, preparing)
+        let (checked, may_batch) = tokio::time::timeout(timeout, preparing)
             .await
             .map_err(|_| no_answer(&address, timeout))??;
+        let waits = self.server.requirements.wait_replicas > 0;
+        for (one, runtime) in connections.iter_mut().zip(&runtimes).filter(|_| may_batch) {
+            one.batcher =
+                Some(Batcher::start(runtime, one.connection.clone(), self.scripts, waits));
+        }
         self.connections += 1;
         if self.connections > 1 {
             self.server.reconnects.fetch_add(1, Ordering::Relaxed);
@@ -582,6 +601,7 @@ impl Supervisor {
                 Connection {
                     runtime: id,
                     connection,
+                    batcher: None,
                     read_counter,
                     wait_batcher: WaitBatcher::default(),
                 },
@@ -591,12 +611,13 @@ impl Supervisor {
         connecting.await.unwrap_or_else(|_| Err("the gateway is ending".to_owned()))
     }
 
-    /// Checks the server and loads the scripts, so that no call has to load one.
+    /// Checks the server and loads the scripts, so that no call has to load one. Also returns whether calls
+    /// may be sent in batches.
     async fn prepare(
         &mut self,
         connection: &mut MultiplexedConnection,
         address: &Address,
-    ) -> Result<CheckResult, String> {
+    ) -> Result<(CheckResult, bool), String> {
         let warnings = self.check_info(connection, address).await?;
         // All at once: one round trip for each would use up the connect timeout with a distant server.
         let loads = self.scripts.all().map(|script| {
@@ -607,8 +628,14 @@ impl Supervisor {
             let problem = chain(&classify(error).error);
             format!("cannot load scripts into Redis at {address}: {problem}")
         })?;
-        let refusal = self.check_writes(connection, address).await;
-        Ok(CheckResult { warnings, refusal })
+        let (server, scripts, other) = (Arc::clone(&self.server), self.scripts, connection.clone());
+        let may_batch = async {
+            let trial = has_one_server(&other, &server.keyspace, scripts);
+            !server.requirements.clustered
+                && tokio::time::timeout(server.timeout, trial).await == Ok(true)
+        };
+        let (may_batch, refusal) = tokio::join!(may_batch, self.check_writes(connection, address));
+        Ok((CheckResult { warnings, refusal }, may_batch))
     }
 
     async fn recheck(
@@ -776,6 +803,7 @@ mod tests {
         let connections = vec![Connection {
             runtime,
             connection,
+            batcher: None,
             read_counter,
             wait_batcher: WaitBatcher::default(),
         }];

@@ -37,6 +37,7 @@ pub(super) struct Scripts {
     pub(super) swap: Script,
     pub(super) ledger: Script,
     pub(super) unsettled: Script,
+    pub(super) server: Script,
 }
 
 /// The scripts with Redis's clock.
@@ -59,19 +60,16 @@ pub(super) fn is_read(command: &redis::Cmd) -> bool {
 
 impl Scripts {
     fn with_clock(clock: &str) -> Self {
-        let script = |flags: &str, parts: &[&str]| {
-            let record = include_str!("scripts/record.lua");
-            let body = parts.join("\n");
-            // Each reply starts with the call number. It is one string, or two if it includes a
-            // record, because each element costs the client about as much as all its bytes. Codes
-            // are returned as text, because Lua formats numbers slowly.
+        let with_usual = |flags: &str, usual: &str, parts: &[&str]| {
+            let (record, write) =
+                (include_str!("scripts/record.lua"), include_str!("scripts/write.lua"));
+            let (body, calls) = (parts.join("\n"), include_str!("scripts/calls.lua"));
             Script::new(&format!(
-                "#!lua{flags}\nlocal function answer()\n{clock}\n{record}\n{body}\nend\n\
-                 local said, stored = answer()\n\
-                 if stored then return {{ARGV[3] .. said, stored}} end\n\
-                 return ARGV[3] .. said"
+                "#!lua{flags}\n{clock}\nlocal function answer(name, asked, payload)\n\
+                 local raw = redis.call('GET', name)\n{usual}\n{record}\n{write}\n{body}\nend\n{calls}"
             ))
         };
+        let script = |flags: &str, parts: &[&str]| with_usual(flags, "", parts);
         // For scripts that do not work on a single record, and so need no prelude.
         let standalone = |flags: &str, body: &str| {
             Script::new(&format!(
@@ -80,25 +78,36 @@ impl Scripts {
         };
         let allow_oom = |parts: &[&str]| script(" flags=allow-oom", parts);
         let lease = include_str!("scripts/lease.lua");
-        let ending = include_str!("scripts/ending.lua");
         Self {
-            reserve: script("", &[include_str!("scripts/reserve.lua")]),
+            reserve: with_usual(
+                "",
+                include_str!("scripts/reserve_usual.lua"),
+                &[include_str!("scripts/reserve.lua")],
+            ),
             dispatch: allow_oom(&[lease, include_str!("scripts/dispatch.lua")]),
             renew: allow_oom(&[lease, include_str!("scripts/renew.lua")]),
             reassert: allow_oom(&[lease, include_str!("scripts/reassert.lua")]),
-            finish: allow_oom(&[ending, include_str!("scripts/finish.lua")]),
-            release: allow_oom(&[lease, ending, include_str!("scripts/release.lua")]),
-            resolve: allow_oom(&[ending, include_str!("scripts/resolve.lua")]),
+            finish: with_usual(
+                " flags=allow-oom",
+                include_str!("scripts/finish_usual.lua"),
+                &[include_str!("scripts/finish.lua")],
+            ),
+            release: allow_oom(&[lease, include_str!("scripts/release.lua")]),
+            resolve: allow_oom(&[include_str!("scripts/resolve.lua")]),
             peek: script(" flags=no-writes", &[include_str!("scripts/peek.lua")]),
             label: script(" flags=no-writes", &[include_str!("scripts/label.lua")]),
             erase: allow_oom(&[include_str!("scripts/erase.lua")]),
             swap: standalone(" flags=allow-oom", include_str!("scripts/swap.lua")),
             ledger: standalone("", include_str!("scripts/ledger.lua")),
             unsettled: standalone(" flags=no-writes", include_str!("scripts/unsettled.lua")),
+            server: Script::new(concat!(
+                "#!lua flags=no-writes\n",
+                include_str!("scripts/server.lua")
+            )),
         }
     }
 
-    pub(super) fn all(&self) -> [&Script; 13] {
+    pub(super) fn all(&self) -> [&Script; 14] {
         [
             &self.reserve,
             &self.dispatch,
@@ -113,6 +122,7 @@ impl Scripts {
             &self.swap,
             &self.ledger,
             &self.unsettled,
+            &self.server,
         ]
     }
 }
@@ -130,7 +140,7 @@ pub(super) trait ScriptedEvent: TypedEvent {
     fn pack(&self) -> ScriptArgs;
 }
 
-/// `ARGV[1]` and `ARGV[2]`. `ARGV[3]` is the call's number.
+/// The first two arguments of a call. The third is its number.
 #[derive(Debug, Default)]
 pub(super) struct ScriptArgs {
     pub(super) head: Vec<u8>,

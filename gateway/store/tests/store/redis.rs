@@ -1,5 +1,6 @@
 //! The Redis store, against real servers that each test starts.
 
+mod batches;
 mod breaker;
 mod cluster;
 mod command_counts;

@@ -1,7 +1,7 @@
--- Records how an execution ended; ARGV[2] is the answer, or empty. Answers 1 stored, 0
+-- Records how an execution ended; `payload` is the answer, or empty. Answers 1 stored, 0
 -- superseded: nothing was stored, 2 restored: the record had been lost.
 local my_print, my_owner, my_fence, ending, ending_status, ending_reason, retention, refuse =
-  struct.unpack('>c33c16I8BHBI8I8', ARGV[1])
+  struct.unpack('>c33c16I8BHBI8I8', asked)
 
 if unreadable then
   return '0'
@@ -13,12 +13,13 @@ if live then
   -- Finished by this owner already: its first answer was lost. What is there, the record or its
   -- marker, is written again for `WAIT`, see reserve.lua.
   if state == COMPLETED or state == TOMBSTONE or state == EXPIRED then
-    redis.call('SET', KEYS[state == EXPIRED and 2 or 1], raw, 'PXAT', forget_at(expires))
+    redis.call('SET', state == EXPIRED and name .. 'x' or name, raw, 'PXAT', forget_at(expires))
     return '1'
   end
 end
 -- A late answer still counts: it settles an unknown record of the same owner.
 write(ending, my_print, my_owner, my_fence, live and reserved or now, now + retention, now,
-  ending_status, ending_reason, ARGV[2], refuse)
-announce()
+  ending_status, ending_reason, payload, refuse)
+-- Wakes whoever waits for this key. Only a hint, so a user without that right may fail here.
+redis.pcall('PUBLISH', name, '')
 return live and '1' or '2'

@@ -1,7 +1,7 @@
 -- Puts back a reservation that was lost while its call still runs. Answers 1 renewed: it was
 -- there after all, 0 superseded, 2 restored, 3 too late.
 local my_print, my_owner, my_fence, lease, retention, refuse, not_after =
-  struct.unpack('>c33c16I8I8I8I8I8', ARGV[1])
+  struct.unpack('>c33c16I8I8I8I8I8', asked)
 
 if now > not_after then
   return '3'

@@ -1,6 +1,6 @@
 -- Gives a reservation back. Answers 1 released: there is no record of it any more, 0 superseded:
 -- somebody else's, or finished.
-local my_owner, has_fence, my_fence = struct.unpack('>c16BI8', ARGV[1])
+local my_owner, has_fence, my_fence = struct.unpack('>c16BI8', asked)
 
 if unreadable then
   return '0'
@@ -9,8 +9,8 @@ if not live then
   return '1'
 end
 if running and owner == my_owner and (has_fence == 0 or fence == my_fence) then
-  redis.call('DEL', KEYS[1], KEYS[2], KEYS[3])
-  announce()
+  redis.call('DEL', name, name .. 'x', name .. 'l')
+  redis.pcall('PUBLISH', name, '')
   return '1'
 end
 return '0'

@@ -1,5 +1,5 @@
 -- Keeps a reservation alive. Answers 1 renewed, 0 superseded, 2 gone.
-local my_owner, my_fence, lease, retention = struct.unpack('>c16I8I8I8', ARGV[1])
+local my_owner, my_fence, lease, retention = struct.unpack('>c16I8I8I8', asked)
 
 if unreadable then
   return '0'

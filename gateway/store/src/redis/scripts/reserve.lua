@@ -1,5 +1,5 @@
 -- Asks for the right to execute. One script, because comparing the fingerprint, the owner and
--- the lease and then writing must not be interleaved with anybody else's. ARGV[2] is the label.
+-- the lease and then writing must not be interleaved with anybody else's. `payload` is the label.
 --
 -- Runs without `allow-oom`: a full Redis takes no new reservations, but finishes running ones
 -- (and replays, by peek.lua).
@@ -8,7 +8,7 @@
 -- record apart: settled, and the record says how; 5: its lease ended just now; 6: unreadable;
 -- 7, expired at, refused for. Numbers behind the first one take eight bytes each.
 local my_print, my_owner, phase, hold, lease, retention, refuse =
-  struct.unpack('>c33c16BBI8I8I8', ARGV[1])
+  struct.unpack('>c33c16BBI8I8I8', asked)
 
 if unreadable then
   return '6'
@@ -26,9 +26,9 @@ if live then
     if owner == my_owner then
       -- Its first answer was lost, and this may be another connection. Replicas are waited for by
       -- what a connection has written (`WAIT`), so the same is written on this one too.
-      redis.call('SET', KEYS[1], raw, 'PXAT', forget_at(expires))
-      if ARGV[2] ~= '' then
-        redis.call('SET', KEYS[3], owner .. ARGV[2], 'PXAT', forget_at(expires))
+      redis.call('SET', name, raw, 'PXAT', forget_at(expires))
+      if payload ~= '' then
+        redis.call('SET', name .. 'l', owner .. payload, 'PXAT', forget_at(expires))
       end
       return struct.pack('>c1I8I8', '1', fence, now)
     end
@@ -47,5 +47,5 @@ end
 -- Granted. Also an expired record's fence must not be repeated.
 local my_fence = math.max(fence and fence + 1 or 0, now)
 write(phase, my_print, my_owner, my_fence, now, now + lease + retention, now + lease, 0, 0, '',
-  refuse, ARGV[2])
+  refuse, payload)
 return struct.pack('>c1I8I8', '1', my_fence, now)

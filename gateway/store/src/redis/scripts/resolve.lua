@@ -1,15 +1,15 @@
--- Settles a key with an unknown end, or forgets one that nobody is executing; ARGV[2] is the
+-- Settles a key with an unknown end, or forgets one that nobody is executing; `payload` is the
 -- answer when it was done. Answers 1 resolved, 2 no record, 3 and the state:
 -- it has moved on.
 local has_fence, my_fence, outcome, outcome_status, retention =
-  struct.unpack('>BI8BHI8', ARGV[1])
+  struct.unpack('>BI8BHI8', asked)
 local NEVER_HAPPENED, DONE, FORGOTTEN = 0, 1, 3
 local frees = outcome == NEVER_HAPPENED or outcome == FORGOTTEN
 
 if unreadable then
   -- The operator's way out of bytes that nobody can read.
   if has_fence == 0 and frees then
-    redis.call('DEL', KEYS[1], KEYS[2], KEYS[3])
+    redis.call('DEL', name, name .. 'x', name .. 'l')
     return '1'
   end
   return '3' .. string.char(UNKNOWN)
@@ -23,12 +23,12 @@ if not may_be or (has_fence == 1 and fence ~= my_fence) then
   return '3' .. string.char(state)
 end
 if frees then
-  redis.call('DEL', KEYS[1], KEYS[2], KEYS[3])
+  redis.call('DEL', name, name .. 'x', name .. 'l')
 elseif outcome == DONE then
-  write(COMPLETED, print, owner, fence, reserved, now + retention, now, 0, 0, ARGV[2], refuse_for)
+  write(COMPLETED, print, owner, fence, reserved, now + retention, now, 0, 0, payload, refuse_for)
 else
   write(TOMBSTONE, print, owner, fence, reserved, now + retention, now, outcome_status, RESOLVED,
     '', refuse_for)
 end
-announce()
+redis.pcall('PUBLISH', name, '')
 return '1'

@@ -11,7 +11,7 @@ use crate::support::{redis_config, redis_store};
 
 /// The command counts since the last reset, including commands within scripts. The test's own
 /// `INFO` and `CONFIG` are excluded.
-fn counts(server: &RedisServer) -> BTreeMap<String, u64> {
+pub(super) fn counts(server: &RedisServer) -> BTreeMap<String, u64> {
     let stats = server.cli(&["INFO", "commandstats"]);
     let lines = stats.lines().filter_map(|line| line.trim().strip_prefix("cmdstat_"));
     let counts = lines.filter_map(|line| {

@@ -5,12 +5,10 @@ use std::collections::BTreeMap;
 use oncegate_tests::gateway::Launch;
 use oncegate_tests::redis_wire::{LEDGER, RedisWire};
 use oncegate_tests::world::payment;
-use oncegate_tests::{Answer, Gateway, Policy, Store, Upstream};
+use oncegate_tests::{Gateway, Policy, Store, Upstream};
 
 /// The number of first executions, and of replays.
-const REQUESTS: usize = 1000;
-
-const CLIENTS: usize = 4;
+const REQUESTS: usize = 500;
 
 /// Commands that do not depend on requests. `SET` checks every few seconds whether Redis accepts
 /// writes, and writes the heartbeat. `GET` reads metadata.
@@ -46,29 +44,12 @@ async fn a_first_execution_costs_two_commands_and_a_replay_one() {
     assert!(expected.contains(&calls(&statistics, "eval")), "{statistics}");
 }
 
-/// Sends every payment once, and checks its outcome.
+/// Sends every payment once, and checks its outcome. One at a time, so that no two share a command.
 async fn pay_all(gateway: &Gateway, outcome: &str) {
-    let clients: Vec<_> = (0..CLIENTS)
-        .map(|client| {
-            let mut connection = None;
-            let address = gateway.address();
-            tokio::spawn(async move {
-                let mut answers: Vec<Answer> = Vec::new();
-                for number in (client..REQUESTS).step_by(CLIENTS) {
-                    let connection = match &mut connection {
-                        Some(connection) => connection,
-                        empty => empty.insert(oncegate_tests::Connection::to(address).await),
-                    };
-                    answers.push(connection.exchange(&payment(format!("\"n-{number}\""))).await);
-                }
-                answers
-            })
-        })
-        .collect();
-    for client in clients {
-        for answer in client.await.expect("the client lives") {
-            assert_eq!((answer.status, answer.outcome()), (201, Some(outcome)), "{answer:?}");
-        }
+    let mut connection = gateway.connect().await;
+    for number in 0..REQUESTS {
+        let answer = connection.exchange(&payment(format!("\"n-{number}\""))).await;
+        assert_eq!((answer.status, answer.outcome()), (201, Some(outcome)), "{answer:?}");
     }
 }
 

@@ -1,0 +1,162 @@
+//! Calls that arrive together share a script, and get what each would get alone.
+
+use std::io;
+use std::net::SocketAddr;
+
+use futures::future::join_all;
+use oncegate_core::{FinishVerdict, ReserveVerdict, UnknownReason};
+use oncegate_store::{ErrorKind, RedisConfig, Store};
+use oncegate_test_redis::RedisServer;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::{TcpListener, TcpStream};
+
+use super::command_counts::counts;
+use crate::support::calls::{finish, id, label, labelled, proceed, replayed, reserve};
+use crate::support::{redis_config, redis_name, redis_store};
+
+async fn execute_together(store: &dyn Store, count: u64, body: impl Fn(u64) -> Vec<u8>) {
+    let execute = async |n| {
+        let claim = labelled(store, &id(n), reserve(n as u8)).await;
+        assert_eq!(store.label(&id(n), claim.owner).await.expect("read"), Some(label()));
+        claim
+    };
+    let claims = join_all((0..count).map(execute)).await;
+    let finish = async |(n, claim)| store.finish(&id(n), finish(claim, &body(n))).await;
+    for verdict in join_all((0..).zip(claims).map(finish)).await {
+        assert_eq!(verdict.expect("a verdict"), FinishVerdict::Stored);
+    }
+}
+
+async fn replay_together(store: &dyn Store, count: u64) -> Vec<Vec<u8>> {
+    join_all((0..count).map(async |n| replayed(store, &id(n)).await)).await
+}
+
+#[tokio::test]
+async fn calls_that_arrive_together_share_a_command_and_keep_their_own_answers() {
+    let server = RedisServer::start();
+    let store = redis_store(redis_config(&server)).await;
+    let body = |n| format!("answer {n}").into_bytes();
+    execute_together(&store, 100, body).await;
+    server.cli(&["CONFIG", "RESETSTAT"]);
+    assert_eq!(replay_together(&store, 100).await, (0..100).map(body).collect::<Vec<_>>());
+    let counted = counts(&server);
+    assert!(counted["get"] == 100 && counted["evalsha"] <= 10, "{counted:?}");
+}
+
+#[tokio::test]
+async fn calls_that_arrive_one_by_one_collect_while_redis_is_busy() {
+    let server = RedisServer::start();
+    let store = redis_store(redis_config(&server)).await;
+    server.cli(&["CONFIG", "RESETSTAT"]);
+    server.pause();
+    let (ids, mut calls): (Vec<_>, Vec<_>) = ((0..20).map(id).collect(), Vec::new());
+    for id in &ids {
+        let mut call = store.reserve(id, reserve(1));
+        assert!(futures::poll!(&mut call).is_pending());
+        tokio::task::yield_now().await;
+        calls.push(call);
+    }
+    server.resume();
+    let verdicts = join_all(calls).await;
+    assert!(verdicts.iter().all(|verdict| matches!(verdict, Ok(ReserveVerdict::Proceed { .. }))));
+    assert_eq!(counts(&server)["evalsha"], 3, "two at once, and then all others");
+}
+
+#[tokio::test]
+async fn of_many_reservations_of_one_key_in_a_batch_one_proceeds() {
+    let server = RedisServer::start();
+    let store = redis_store(redis_config(&server)).await;
+    let key = id(1);
+    let verdicts = join_all((0..20).map(|owner| store.reserve(&key, reserve(owner)))).await;
+    assert!(matches!(verdicts[0], Ok(ReserveVerdict::Proceed { .. })));
+    assert!(verdicts[1..].iter().all(|other| matches!(other, Ok(ReserveVerdict::Busy { .. }))));
+}
+
+#[tokio::test]
+async fn a_call_that_fails_in_a_batch_fails_no_other() {
+    let server = RedisServer::start();
+    let store = redis_store(redis_config(&server)).await;
+    server.cli(&["LPUSH", &redis_name(&id(5)), "of another program"]);
+    let verdicts = join_all((0..10).map(async |n| store.reserve(&id(n), reserve(1)).await)).await;
+    for (n, verdict) in verdicts.into_iter().enumerate() {
+        let verdict = verdict.expect("a verdict");
+        let unreadable =
+            ReserveVerdict::Unknown { reason: UnknownReason::Unreadable, answer: None };
+        match n {
+            5 => assert_eq!(verdict, unreadable),
+            _ => assert!(matches!(verdict, ReserveVerdict::Proceed { .. }), "{verdict:?}"),
+        }
+    }
+}
+
+#[tokio::test]
+async fn large_replays_end_their_batch_and_all_arrive() {
+    let server = RedisServer::start();
+    let store = redis_store(redis_config(&server)).await;
+    let body = |n| vec![n as u8; 200_000];
+    execute_together(&store, 10, body).await;
+    server.cli(&["CONFIG", "RESETSTAT"]);
+    assert!(replay_together(&store, 10).await == (0..10).map(body).collect::<Vec<_>>());
+    assert_eq!(counts(&server)["evalsha"], 1 + 8, "two in the batch, the others alone");
+}
+
+#[tokio::test]
+async fn a_batch_survives_forgotten_scripts_and_a_full_redis_still_replays() {
+    let server = RedisServer::start();
+    let store = redis_store(redis_config(&server)).await;
+    server.cli(&["SCRIPT", "FLUSH"]);
+    execute_together(&store, 10, |_| b"done".to_vec()).await;
+    server.cli(&["CONFIG", "SET", "maxmemory", "1"]);
+    let (old, new) = (id(1), id(99));
+    let (replay, refusal) = tokio::join!(replayed(&store, &old), store.reserve(&new, reserve(1)));
+    assert_eq!(replay, b"done");
+    assert_eq!(refusal.expect_err("full").kind(), ErrorKind::Refused);
+}
+
+#[tokio::test]
+async fn a_call_whose_caller_has_left_is_not_sent_with_the_others() {
+    let server = RedisServer::start();
+    let store = redis_store(redis_config(&server)).await;
+    let left = id(1);
+    assert!(futures::poll!(store.reserve(&left, reserve(1))).is_pending());
+    let verdict = store.reserve(&left, reserve(2)).await;
+    assert!(matches!(verdict, Ok(ReserveVerdict::Proceed { .. })), "{verdict:?}");
+}
+
+/// Like a proxy that leads each script to another server.
+#[tokio::test]
+async fn behind_several_servers_each_call_is_sent_alone() {
+    let server = RedisServer::start();
+    let config = redis_config(&server);
+    let (proxy, own_id) =
+        (TcpListener::bind("127.0.0.1:0").await.expect("a port"), server.info("run_id"));
+    let (url, address) =
+        (format!("redis://{}", proxy.local_addr().expect("bound")), server.address());
+    tokio::spawn(async move {
+        while let Ok((client, _)) = proxy.accept().await {
+            tokio::spawn(vary_run_id(client, address, own_id.clone()));
+        }
+    });
+    let store = redis_store(RedisConfig { url, ..config }).await;
+    server.cli(&["CONFIG", "RESETSTAT"]);
+    join_all((0..10).map(async |n| proceed(&store, &id(n), 1).await)).await;
+    assert_eq!(counts(&server)["evalsha"], 10);
+}
+
+/// Forwards a connection, and gives every other `run_id` in the replies another value.
+async fn vary_run_id(client: TcpStream, server: SocketAddr, own_id: String) -> io::Result<()> {
+    let (mut from_client, mut to_client) = client.into_split();
+    let (from_server, mut to_server) = TcpStream::connect(server).await?.into_split();
+    tokio::spawn(async move { tokio::io::copy(&mut from_client, &mut to_server).await });
+    let (mut replies, mut line, mut is_other) = (BufReader::new(from_server), Vec::new(), false);
+    while replies.read_until(b'\n', &mut line).await? > 0 {
+        if line == format!("run_id:{own_id}\r\n").as_bytes() {
+            is_other = !is_other;
+            if is_other {
+                line["run_id:".len()] = b'z';
+            }
+        }
+        to_client.write_all(&std::mem::take(&mut line)).await?;
+    }
+    Ok(())
+}
