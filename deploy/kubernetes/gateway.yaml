@@ -101,7 +101,7 @@ spec:
               memory: 256Mi
             # No limit for the CPU: a gateway that is held back lets leases run out.
             limits:
-              # The gateway fits its default limits to this: 128 operations at a time for each GiB.
+              # The gateway fits its default limits to this. Half of it is for bodies and answers.
               memory: 1Gi
           securityContext:
             allowPrivilegeEscalation: false

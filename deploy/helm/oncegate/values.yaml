@@ -117,7 +117,7 @@ resources:
     memory: 256Mi
   # No limit for the CPU: a gateway that is held back lets leases run out.
   limits:
-    # In edition 2, the gateway fits its default limits to this: 128 operations at a time for each GiB.
+    # In edition 2, the gateway fits its default limits to this. Half of it is for bodies and answers.
     memory: 1Gi
 
 networkPolicy:

@@ -88,7 +88,15 @@ const DEFAULTS: &[Row] = &[
         field: "fit_memory",
         value: "true",
         applies: |_| true,
-        effect: "in a container with a memory limit, the gateway refuses requests before it runs out of memory",
+        effect: "bodies, answers and streams share one budget, `overload.memory`, which fits the container's limit",
+    },
+    Row {
+        since: Edition::Second,
+        table: "store",
+        field: "compress",
+        value: "true",
+        applies: |_| true,
+        effect: "a large JSON answer takes about a third of its size in the store",
     },
     Row {
         since: Edition::Second,

@@ -184,6 +184,9 @@ pub struct Overload {
     pub max_waiting: usize,
     /// How long a request may wait for a slot.
     pub max_wait: Duration,
+    /// The budget for all bodies and answers, in bytes. With it, an answer is read only when it fits
+    /// `answer_memory`.
+    pub memory: Option<usize>,
     /// The memory for buffered request bodies, in bytes.
     pub body_memory: usize,
     /// The memory for responses that clients have not received yet, in bytes.
@@ -230,6 +233,8 @@ pub struct Store {
     pub namespace: String,
     /// The timeout of one command.
     pub timeout: Duration,
+    /// Whether large answers are stored compressed.
+    pub compress: bool,
     /// The Redis user.
     pub username: Option<String>,
     /// The Redis password.

@@ -88,7 +88,7 @@ impl App {
         let OpenStore { store, embedded, credential_files } =
             signals.interrupt(open_store(&settings.store, &cores)).await??;
         let token = admin_token(&settings, &credential_files)?;
-        let (store, switch) = sealed(store, &settings.sealing)?;
+        let (store, switch) = sealed(store, &settings.sealing, settings.store.compress)?;
         let mut gateway = Gateway::new(store, generation, &settings);
         gateway.credential_files = credential_files;
         gateway.access_log = access_log(&settings, &gateway).context("listener.access_log")?;
@@ -419,6 +419,7 @@ pub async fn review_start(
 fn sealed(
     store: Arc<dyn Store>,
     sealing: &Sealing,
+    compresses: bool,
 ) -> anyhow::Result<(Arc<dyn Store>, SealingSwitch)> {
     let key = |(name, secret): (&String, &Secret<[u8; 32]>)| SealingKey::new(name, secret.expose());
     let keys: Result<Vec<SealingKey>, KeyringError> = sealing.keys.iter().map(key).collect();
@@ -441,7 +442,7 @@ fn sealed(
         ),
     }
     let switch = ring.switch();
-    Ok((Arc::new(SealedStore::new(store, ring, options)), switch))
+    Ok((Arc::new(SealedStore::new(store, ring, options).with_compression(compresses)), switch))
 }
 
 /// A signal ended the start, before any request was accepted.

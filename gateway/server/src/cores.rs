@@ -17,7 +17,7 @@ use oncegate_config::size::Size;
 use oncegate_policy::{ControlGroup, Settings};
 use tokio::runtime::{Builder, Handle};
 
-/// With less memory, `overload.fit_memory` lowers the default number of operations.
+/// With less memory, `overload.fit_memory` is needed to bound the answers of running operations.
 const DEFAULTS_NEED: u64 = 8 << 30;
 
 static COUNT: OnceLock<usize> = OnceLock::new();
@@ -32,6 +32,7 @@ pub(crate) fn start(settings: &Settings) -> io::Result<Vec<Handle>> {
         cpu_limit = ControlGroup::of_process().millicores.map(|limit| limit as f64 / 1000.0),
         threads,
         memory_limit = overload.memory_limit.map(size),
+        memory = overload.memory.map(size),
         max_running = overload.max_running,
         body_memory = size(overload.body_memory),
         answer_memory = size(overload.answer_memory),

@@ -13,6 +13,7 @@
 //! *reserve* on it continues without the client, so a disconnect neither leaks a reservation nor
 //! cancels an upstream call.
 
+mod answer_reader;
 mod authenticate;
 mod body;
 mod completion;

@@ -1,10 +1,13 @@
 //! Limits for all guarded requests together. A request over a limit is refused before its reservation,
 //! and may be retried with the same key.
+//!
+//! The size of an answer is known only when its operation has run. So with `overload.memory`, a large answer
+//! stays in its upstream connection until there is room for it, and no new operation starts meanwhile.
 
+mod budget;
 mod scopes;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,11 +15,24 @@ use oncegate_policy::settings;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
+use self::budget::Budget;
+pub(crate) use self::budget::Charge;
 pub(crate) use self::scopes::ScopeDigest;
 use self::scopes::Scopes;
 
+/// An answer of up to this size never waits for memory. `overload.max_running` bounds these.
+const SMALL_BYTES: usize = 16 << 10;
+/// How long a larger one waits. Servers commonly close a connection that has taken nothing for a minute.
+const ROOM_TIMEOUT: Duration = Duration::from_secs(30);
+/// The bytes of answers that are with the store at a time. Encoding, sealing and sending copy each about
+/// six times. The limit also keeps a slow store from timing out on all of them together.
+const WRITING_BYTES: usize = 4 << 20;
+
 /// The permit to execute one operation.
 pub(crate) type ExecutionSlot = OwnedSemaphorePermit;
+
+/// The permit to hand one large answer to the store.
+pub(crate) type WritingTurn = OwnedSemaphorePermit;
 
 #[derive(Debug)]
 pub(crate) struct Overload {
@@ -25,103 +41,117 @@ pub(crate) struct Overload {
     max_wait: Duration,
     bodies: Arc<Budget>,
     answers: Arc<Budget>,
+    /// Whether `overload.memory` is set.
+    has_one_budget: bool,
+    writing: Arc<Semaphore>,
     pub(crate) scopes: Scopes,
 }
 
 impl Overload {
     pub(crate) fn new(settings: &settings::Overload) -> Self {
-        let budget = |limit| Arc::new(Budget { limit, taken: AtomicUsize::new(0) });
         Self {
             running: Arc::new(Semaphore::new(settings.max_running)),
             waiting: Semaphore::new(settings.max_waiting),
             max_wait: settings.max_wait,
-            bodies: budget(settings.body_memory),
-            answers: budget(settings.answer_memory),
+            bodies: Budget::new(settings.body_memory),
+            answers: Budget::new(settings.answer_memory),
+            has_one_budget: settings.memory.is_some(),
+            writing: Arc::new(Semaphore::new(WRITING_BYTES)),
             scopes: Scopes::new(settings),
         }
     }
 
-    /// Waits for a slot. `None` if the queue is full or the wait times out. Also `None` while unsent
-    /// answers exceed their budget, because the answer of an execution cannot be refused.
+    /// Waits for a slot, behind the answers that wait for memory. `None` if the queue is full or the wait
+    /// times out. Also `None` while answers exceed their budget, because the answer of an execution cannot be refused.
     pub(crate) async fn acquire_slot(&self) -> Option<ExecutionSlot> {
         if self.answers.is_exceeded() {
             return None;
         }
-        if let Ok(slot) = Arc::clone(&self.running).try_acquire_owned() {
+        if !self.answers.has_waiter()
+            && let Ok(slot) = Arc::clone(&self.running).try_acquire_owned()
+        {
             return Some(slot);
         }
         let _place = self.waiting.try_acquire().ok()?;
-        timeout(self.max_wait, Arc::clone(&self.running).acquire_owned()).await.ok()?.ok()
+        let waiting = async {
+            self.answers.after_waiters().await;
+            Arc::clone(&self.running).acquire_owned().await
+        };
+        Box::pin(timeout(self.max_wait, waiting)).await.ok()?.ok()
     }
 
     /// A buffer for a request body. `declared` is its `Content-Length`.
     pub(crate) fn body(&self, declared: Option<usize>) -> BodyBuffer {
         let declared = declared.unwrap_or_default();
-        BodyBuffer { bytes: Vec::new(), declared, budget: Arc::clone(&self.bodies) }
+        BodyBuffer { bytes: Vec::new(), declared, charge: self.bodies.charge() }
     }
 
     /// Charges a replayed body to the budget, or returns `None` if it does not fit. If the budget is
     /// unused, any size fits: otherwise a stored answer above the limit could never be replayed.
     pub(crate) fn replay(&self, body: Vec<u8>) -> Option<Bytes> {
-        let bytes = body.capacity();
-        let fits = self.answers.take(bytes) || self.answers.take_alone(bytes);
-        fits.then(|| self.counted(body, bytes))
+        let mut charge = self.charge();
+        let fits = charge.try_set(body.capacity()) || charge.try_set_alone(body.capacity());
+        fits.then(|| Bytes::from_owner(CountedBody { body, _charge: charge }))
     }
 
     /// Charges the answer of an execution to the budget, even beyond the limit.
     pub(crate) fn fresh(&self, body: Bytes) -> Bytes {
-        let bytes = body.len();
-        self.answers.taken.fetch_add(bytes, Ordering::Relaxed);
-        self.counted(body, bytes)
+        let mut charge = self.charge();
+        charge.set(body.len());
+        Bytes::from_owner(CountedBody { body, _charge: charge })
     }
 
-    /// An empty charge for the buffer of a stream.
-    pub(crate) fn stream_charge(&self) -> StreamCharge {
-        StreamCharge { bytes: 0, budget: Arc::clone(&self.answers) }
+    /// An empty charge in the budget for answers.
+    pub(crate) fn charge(&self) -> Charge {
+        self.answers.charge()
     }
 
-    fn counted(&self, body: impl AsRef<[u8]> + Send + 'static, bytes: usize) -> Bytes {
-        Bytes::from_owner(CountedBody { body, bytes, budget: Arc::clone(&self.answers) })
-    }
-}
-
-/// The memory of one stream in the budget for answers. Dropping it refunds the budget.
-#[derive(Debug)]
-pub(crate) struct StreamCharge {
-    bytes: usize,
-    budget: Arc<Budget>,
-}
-
-impl StreamCharge {
-    /// Raises the charge, unless that fills more than three quarters of the budget. Streams last long, and
-    /// must leave room for other answers.
-    pub(crate) fn try_set(&mut self, bytes: usize) -> bool {
-        let fits =
-            self.budget.take_within(bytes.saturating_sub(self.bytes), self.budget.limit / 4 * 3);
-        if fits {
-            self.bytes = self.bytes.max(bytes);
-        }
-        fits
+    /// How much of an upstream's answer may be read without [`Overload::room_for`].
+    pub(crate) fn unasked_bytes(&self) -> usize {
+        if self.has_one_budget { SMALL_BYTES } else { usize::MAX }
     }
 
-    /// Sets the charge, even beyond the limit.
-    pub(crate) fn set(&mut self, bytes: usize) {
-        let before = std::mem::replace(&mut self.bytes, bytes);
-        self.budget.taken.fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
+    /// The memory to read an answer of this size, and to keep a copy until it is stored. The last quarter
+    /// of the budget is left to [`Overload::room_for`], so those who wait there cannot starve.
+    pub(crate) fn room_at_once(&self, bytes: usize) -> Option<Charge> {
+        let mut charge = self.charge();
+        charge.try_set_with_reserve(2 * bytes).then_some(charge)
     }
-}
 
-impl Drop for StreamCharge {
-    fn drop(&mut self) {
-        self.set(0);
+    /// Waits for that memory. `None` after [`ROOM_TIMEOUT`].
+    pub(crate) async fn room_for(&self, bytes: usize) -> Option<Charge> {
+        timeout(ROOM_TIMEOUT, self.answers.wait_for(2 * bytes)).await.ok()
+    }
+
+    /// The longest time in [`Overload::room_for`].
+    pub(crate) fn room_timeout(&self) -> Duration {
+        if self.has_one_budget { ROOM_TIMEOUT } else { Duration::ZERO }
+    }
+
+    /// An empty charge for the copy of an answer in shadow mode. Only `overload.memory` bounds those.
+    pub(crate) fn shadow_charge(&self) -> Option<Charge> {
+        self.has_one_budget.then(|| self.charge())
+    }
+
+    /// Charges a copy of an answer that exists already, even beyond the limit.
+    pub(crate) fn copy_of(&self, bytes: usize) -> Option<Charge> {
+        (bytes > self.unasked_bytes()).then(|| {
+            let mut charge = self.charge();
+            charge.set(bytes);
+            charge
+        })
+    }
+
+    /// Waits until an answer of this size may be handed to the store. Hold the result during that call.
+    pub(crate) async fn writing(&self, bytes: usize) -> Option<WritingTurn> {
+        Arc::clone(&self.writing).acquire_many_owned(bytes.min(WRITING_BYTES) as u32).await.ok()
     }
 }
 
 /// An unsent answer. Dropping it refunds the budget.
 struct CountedBody<B> {
     body: B,
-    bytes: usize,
-    budget: Arc<Budget>,
+    _charge: Charge,
 }
 
 impl<B: AsRef<[u8]>> AsRef<[u8]> for CountedBody<B> {
@@ -130,44 +160,12 @@ impl<B: AsRef<[u8]>> AsRef<[u8]> for CountedBody<B> {
     }
 }
 
-impl<B> Drop for CountedBody<B> {
-    fn drop(&mut self) {
-        self.budget.taken.fetch_sub(self.bytes, Ordering::Relaxed);
-    }
-}
-
-#[derive(Debug)]
-struct Budget {
-    limit: usize,
-    taken: AtomicUsize,
-}
-
-impl Budget {
-    fn is_exceeded(&self) -> bool {
-        self.taken.load(Ordering::Relaxed) > self.limit
-    }
-
-    /// Takes any amount, if the budget is unused.
-    fn take_alone(&self, bytes: usize) -> bool {
-        self.taken.compare_exchange(0, bytes, Ordering::Relaxed, Ordering::Relaxed).is_ok()
-    }
-
-    fn take(&self, bytes: usize) -> bool {
-        self.take_within(bytes, self.limit)
-    }
-
-    fn take_within(&self, bytes: usize, limit: usize) -> bool {
-        let more = |taken: usize| taken.checked_add(bytes).filter(|taken| *taken <= limit);
-        self.taken.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more).is_ok()
-    }
-}
-
 /// A request body in memory. Dropping it refunds the budget.
 #[derive(Debug)]
 pub(crate) struct BodyBuffer {
     bytes: Vec<u8>,
     declared: usize,
-    budget: Arc<Budget>,
+    charge: Charge,
 }
 
 impl BodyBuffer {
@@ -183,7 +181,7 @@ impl BodyBuffer {
             // Trust the declared length only up to four times what has arrived.
             let expected = self.declared.min(needed * 4);
             let grown = if expected >= needed { expected } else { needed.max(capacity * 2) };
-            if !self.budget.take(grown - capacity) {
+            if !self.charge.try_set(grown) {
                 return false;
             }
             self.bytes.reserve_exact(grown - self.bytes.len());
@@ -203,19 +201,13 @@ impl AsRef<[u8]> for BodyBuffer {
     }
 }
 
-impl Drop for BodyBuffer {
-    fn drop(&mut self) {
-        self.budget.taken.fetch_sub(self.bytes.capacity(), Ordering::Relaxed);
-    }
-}
-
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
 
     /// A charge in a budget of its own.
-    pub(crate) fn stream_charge(limit: usize) -> StreamCharge {
-        StreamCharge { bytes: 0, budget: Arc::new(Budget { limit, taken: AtomicUsize::new(0) }) }
+    pub(crate) fn stream_charge(limit: usize) -> Charge {
+        Budget::new(limit).charge()
     }
 
     fn overload(max_running: usize, max_waiting: usize, body_memory: usize) -> Overload {
@@ -223,6 +215,7 @@ pub(crate) mod tests {
             max_running,
             max_waiting,
             max_wait: Duration::from_secs(1),
+            memory: None,
             body_memory,
             answer_memory: 100,
             memory_limit: None,
@@ -262,6 +255,37 @@ pub(crate) mod tests {
         assert!(overload.replay(vec![2; 41]).is_none());
         drop(fresh);
         assert!(overload.replay(vec![2; 41]).is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_answer_waits_for_room_and_no_operation_starts_meanwhile() {
+        let overload = overload(1, 1, 1);
+        let first = overload.room_for(45).await.expect("room");
+        let mut second = Box::pin(overload.room_for(10));
+        assert!(futures::poll!(&mut second).is_pending());
+        assert!(overload.acquire_slot().await.is_none());
+        drop(first);
+        assert!(second.await.is_some());
+        assert!(overload.acquire_slot().await.is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_wait_for_room_ends_and_then_blocks_nobody() {
+        let overload = overload(1, 0, 1);
+        let _unread = overload.replay(vec![1; 90]).expect("room");
+        assert!(overload.room_for(10).await.is_none());
+        assert!(overload.acquire_slot().await.is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_answer_of_any_size_gets_room_beside_streams_but_only_one_at_a_time() {
+        let overload = overload(1, 0, 1);
+        let mut stream = overload.charge();
+        assert!(stream.try_set_with_reserve(75) && !overload.charge().try_set_with_reserve(1));
+        let huge = overload.room_for(1000).await.expect("room");
+        assert!(overload.room_for(1000).await.is_none());
+        drop(huge);
+        assert!(overload.room_for(1000).await.is_some());
     }
 
     #[test]

@@ -38,7 +38,13 @@
 //! wait until the record expires.
 //!
 //! Without a current key, the wrapper seals nothing, but still opens sealed records.
+//!
+//! # Compression
+//!
+//! Encrypted bytes do not compress, so this wrapper also compresses answers, with or without a key. See
+//! [`compression`]. Compressed answers are always read.
 
+mod compression;
 mod envelope;
 mod keyring;
 mod label;
@@ -55,6 +61,7 @@ use oncegate_core::{
     Reserve, ReserveVerdict, Resolution, Resolve, ResolveVerdict, State, UnknownReason,
 };
 
+use self::compression::COMPRESS_ABOVE;
 use self::envelope::{AnswerKind, CAUSES_MAX, is_sealed};
 use self::keyring::StoredFingerprint;
 pub use self::keyring::{Keyring, KeyringError, SealingKey, SealingSwitch};
@@ -96,6 +103,7 @@ pub struct SealedStore {
     inner: Arc<dyn Store>,
     ring: Arc<Keyring>,
     options: SealedOptions,
+    compresses: bool,
     logged: Mutex<HashSet<String>>,
 }
 
@@ -105,7 +113,14 @@ struct OpenError(String);
 impl SealedStore {
     /// Wraps `inner`.
     pub fn new(inner: Arc<dyn Store>, ring: Keyring, options: SealedOptions) -> Self {
-        Self { inner, ring: Arc::new(ring), options, logged: Mutex::default() }
+        Self { inner, ring: Arc::new(ring), options, compresses: false, logged: Mutex::default() }
+    }
+
+    /// Whether answers of more than 1 KiB are compressed, sealed or not. For sealed ones,
+    /// [`SealedOptions::compress_above`] comes first.
+    #[must_use]
+    pub fn with_compression(self, compresses: bool) -> Self {
+        Self { compresses, ..self }
     }
 
     /// Logs each cause once, without the identity. The caller's verdict is counted elsewhere.
@@ -123,14 +138,31 @@ impl SealedStore {
         self.ring.seal_fingerprint(id, &plain)
     }
 
+    /// The form in which an answer is stored, if that is not the answer itself.
+    fn stored_form(
+        &self,
+        id: &Identity,
+        kind: AnswerKind,
+        answer: &Answer,
+    ) -> Result<Option<Answer>, Error> {
+        let Some(key) = self.ring.current() else {
+            let compresses = self.compresses && !self.ring.is_compression_paused();
+            return Ok(compresses.then(|| compression::compress(answer)).flatten());
+        };
+        let above = self.options.compress_above.or(self.compresses.then_some(COMPRESS_ABOVE));
+        envelope::seal(key, id, kind, answer, above).map(Some)
+    }
+
     fn seal(&self, id: &Identity, kind: AnswerKind, answer: Answer) -> Result<Answer, Error> {
-        let Some(key) = self.ring.current() else { return Ok(answer) };
-        envelope::seal(key, id, kind, &answer, self.options.compress_above)
+        Ok(self.stored_form(id, kind, &answer)?.unwrap_or(answer))
     }
 
     fn open(&self, id: &Identity, kind: AnswerKind, answer: Answer) -> Result<Answer, OpenError> {
-        match (is_sealed(&answer), self.options.unsealed) {
+        let is_compressed = compression::is_compressed(&answer);
+        match (is_sealed(&answer) && !is_compressed, self.options.unsealed) {
             (true, _) => envelope::open(&self.ring, id, kind, &answer).map_err(OpenError),
+            (false, UnsealedPolicy::Accept) if is_compressed => compression::decompress(&answer)
+                .ok_or_else(|| OpenError("its compressed answer is damaged".to_owned())),
             (false, UnsealedPolicy::Accept) => Ok(answer),
             (false, UnsealedPolicy::Refuse) => Err(not_sealed()),
         }
@@ -310,14 +342,14 @@ impl Store for SealedStore {
     }
 
     fn finish<'a>(&'a self, id: &'a Identity, event: Finish) -> StoreFuture<'a, FinishVerdict> {
-        if self.ring.current().is_none() {
+        if self.ring.current().is_none() && !self.compresses {
             return self.inner.finish(id, event);
         }
         Box::pin(async move {
             let ending = match event.ending {
                 Ending::Completed(answer) => {
-                    let answer = Arc::unwrap_or_clone(answer);
-                    Ending::Completed(self.seal(id, AnswerKind::Finished, answer)?.into())
+                    let stored = self.stored_form(id, AnswerKind::Finished, &answer)?;
+                    Ending::Completed(stored.map_or(answer, Arc::new))
                 }
                 Ending::Unknown { reason, answer: Some(answer) } => {
                     let answer = Some(self.seal(id, AnswerKind::Ambiguous, answer)?);

@@ -349,11 +349,20 @@ impl Gateway {
 
     /// Resident memory of the process.
     pub fn memory_bytes(&self) -> u64 {
+        self.status_bytes("VmRSS:")
+    }
+
+    /// The most resident memory that the process has had.
+    pub fn memory_peak_bytes(&self) -> u64 {
+        self.status_bytes("VmHWM:")
+    }
+
+    fn status_bytes(&self, field: &str) -> u64 {
         let file = format!("/proc/{}/status", self.child.id());
         let status = fs::read_to_string(&file).expect("a running process has a status");
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+        let line = status.lines().find_map(|line| line.strip_prefix(field));
         let kib = line.and_then(|line| line.trim().strip_suffix("kB"));
-        let kib: u64 = kib.and_then(|text| text.trim().parse().ok()).expect("VmRSS in kB");
+        let kib: u64 = kib.and_then(|text| text.trim().parse().ok()).expect("a size in kB");
         kib * 1024
     }
 

@@ -117,6 +117,13 @@ pub const ROWS: &[Scenario] = &[
         measure: |functions| Box::pin(heavy::refusal(functions)),
     },
     Scenario {
+        id: "E99",
+        what: "peak memory of large answers that end together, by operations",
+        usual: 50,
+        may: May::Stay,
+        measure: |operations| Box::pin(requests::large_answers(operations)),
+    },
+    Scenario {
         id: "E100",
         what: "processor time of the totals of unknown outcomes, by records",
         usual: 100_000,

@@ -7,15 +7,19 @@
 //! ended. A connection that has discarded bytes is never reused.
 
 use std::io::{self, IoSlice};
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 use super::delivery::{Delivery, StreamEnd};
 use super::status_line::normalize;
+
+/// The most bytes of one read. hyper doubles a connection's buffer whenever a read fills it, up to 408 KiB,
+/// and keeps it while the connection is idle. Its own setting would also limit the size of a head.
+const READ_MAX: usize = (64 << 10) - 1;
 
 pub(super) struct Socket {
     /// `None` only during drop.
@@ -174,7 +178,11 @@ impl<S: AsyncRead + Unpin> AsyncRead for ObservedStream<S> {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let (before, capacity) = (buffer.filled().len(), buffer.remaining());
-        let result = ready!(Pin::new(&mut self.stream).poll_read(context, buffer));
+        let stream = Pin::new(&mut self.stream);
+        let result = match capacity > READ_MAX {
+            true => ready!(pin!(stream.take(READ_MAX as u64)).poll_read(context, buffer)),
+            false => ready!(stream.poll_read(context, buffer)),
+        };
         if result.is_err() || (capacity > 0 && buffer.remaining() == capacity) {
             self.delivery.upstream_ended();
         }

@@ -177,6 +177,15 @@ table! {
             default "1s";
             from "0s" to "1m";
         },
+        /// Memory for the bodies, answers and streams of all guarded requests together. A quarter of it
+        /// is the default of `body_memory`, and the rest that of `answer_memory`. An upstream's answer
+        /// is read only when it fits.
+        "memory" => memory: Size {
+            absent "with a memory limit or `fit_memory`, what fits, up to 1GiB; otherwise answers are read without a bound";
+            from "8MiB" to "1024GiB";
+            see "[Processors and memory](../operations/deployment.md#processors-and-memory)";
+            example "512MiB";
+        },
         /// Memory for the bodies of all guarded requests together. More are refused (503 `overloaded`).
         "body_memory" => body_memory: Size {
             default "256MiB";
@@ -189,8 +198,8 @@ table! {
             default "256MiB";
             from "1MiB" to "1024GiB";
         },
-        /// The memory that the whole gateway may use. It lowers the defaults of `max_running`,
-        /// `body_memory`, `answer_memory`, `listener.max_connections` and `plugin_limits.instances`,
+        /// The memory that the whole gateway may use. It lowers the defaults of `memory`,
+        /// `max_running`, `listener.max_connections` and `plugin_limits.instances`,
         /// so that they fit. Written values stay.
         "memory_limit" => memory_limit: Size {
             absent "with `fit_memory`, the limit of the control group";
@@ -198,7 +207,7 @@ table! {
             see "[Processors and memory](../operations/deployment.md#processors-and-memory)";
             example "2GiB";
         },
-        /// Takes `memory_limit` from the control group, if that has a limit.
+        /// Takes `memory_limit` from the control group, if that has a limit, and gives `memory` a default.
         "fit_memory" => fit_memory: bool { default false; },
         /// New keys that one scope may use in a second, counted by each gateway. More are refused (429
         /// `too-many-keys`). 0 is no limit.
@@ -253,6 +262,11 @@ table! {
         "timeout" => timeout: Duration {
             default "1s";
             from "10ms" to "30s";
+        },
+        /// Whether answers above 1 KiB are stored compressed, sealed or not.
+        "compress" => compress: bool {
+            default false;
+            see "[How much space](../operations/deployment.md#how-much-space)";
         },
         /// The user to log in as. For Redis only.
         "username" => username: String { example "oncegate"; },
@@ -338,7 +352,8 @@ table! {
         /// Whether records that are not encrypted count. `false` makes them unknown, so that nobody
         /// can plant a record without a key.
         "accept_unsealed" => accept_unsealed: bool { default true; },
-        /// Compress answers that are larger than this before they are encrypted.
+        /// Compress answers that are larger than this before they are encrypted. Without `current` it has no
+        /// effect: see `store.compress`.
         "compress_above" => compress_above: Size { example "4KiB"; },
     }
 }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use oncegate_config::error::Place;
 use oncegate_config::reader::{Field, Report};
 
+use super::memory::Fitted;
 use super::references::resolve_path;
 use crate::document::settings::{ListenerDocument, OverloadDocument, TlsDocument};
 use crate::settings::{ClientCertificate, Listener, ListenerTls, Overload};
@@ -70,14 +71,15 @@ fn path(field: Field<String>) -> Option<PathBuf> {
     field.given().map(|at| resolve_path(&at.place, at.value.as_ref()))
 }
 
-pub(super) fn overload(document: OverloadDocument, memory_limit: Option<usize>) -> Overload {
+pub(super) fn overload(document: OverloadDocument, fitted: Fitted) -> Overload {
     Overload {
         max_running: document.max_running.value,
         max_waiting: document.max_waiting.value,
         max_wait: document.max_wait.value,
         body_memory: document.body_memory.value.0,
         answer_memory: document.answer_memory.value.0,
-        memory_limit,
+        memory: fitted.budget,
+        memory_limit: fitted.limit,
         new_keys_per_second: document.new_keys_per_second.value,
         live_keys: document.live_keys.value,
     }

@@ -1,7 +1,8 @@
 //! Lowers the defaults of the settings that bound memory, so that together they fit a memory limit.
 //!
 //! A part of the limit is for the program and its compiled plugins. The rest is divided into
-//! shares. A written value is never changed, and a default is never raised.
+//! shares. A written value is never changed. The budget, `overload.memory`, is divided between bodies and
+//! answers, so that requests which hold their bodies always get room for their answers.
 
 use oncegate_config::reader::WithDefault;
 use oncegate_config::size::Size;
@@ -12,32 +13,49 @@ use crate::document::settings::{ListenerDocument, OverloadDocument, PluginLimits
 const MIB: usize = 1 << 20;
 /// The program gets an eighth of the limit, and at least this, but at most half.
 const PROGRAM_BYTES_MIN: usize = 96 * MIB;
-/// An answer of the default `max_answer` exists about three times while it is stored.
-const OPERATION_BYTES: usize = 3 * MIB;
+/// What a running operation needs outside the budget: a small answer with its copies, and the read buffer
+/// of its upstream connection.
+const OPERATION_BYTES: usize = 128 << 10;
 /// The buffers of a connection that is in use.
 const CONNECTION_BYTES: usize = 32 << 10;
+/// The default of `overload.memory` where the limit allows it.
+const BUDGET_BYTES: usize = 1024 * MIB;
 /// The sum of the shares in [`fit`].
 const SHARES: usize = 14;
 
-/// Returns the limit: `overload.memory_limit`, or with `overload.fit_memory` that of the control group.
+/// The settings that have no value unless they are asked for.
+pub(super) struct Fitted {
+    /// `overload.memory_limit`, or with `overload.fit_memory` that of the control group.
+    pub(super) limit: Option<usize>,
+    /// `overload.memory`.
+    pub(super) budget: Option<usize>,
+}
+
 pub(super) fn fit(
     group: ControlGroup,
     listener: &mut ListenerDocument,
     overload: &mut OverloadDocument,
     plugins: &mut PluginLimitsDocument,
-) -> Option<usize> {
+) -> Fitted {
     let written = overload.memory_limit.clone().value().map(|size| size.0);
     let of_group = group.memory_bytes.filter(|_| overload.fit_memory.value);
-    let limit = written.or_else(|| of_group?.try_into().ok())?;
-    let program = (limit / 8).max(PROGRAM_BYTES_MIN).min(limit / 2);
-    let share = (limit - program) / SHARES;
-    let buffers = Size((2 * share / MIB).max(1) * MIB);
-    lower(&mut overload.max_running, (6 * share / OPERATION_BYTES).max(1));
-    lower(&mut overload.body_memory, buffers);
-    lower(&mut overload.answer_memory, buffers);
-    lower(&mut listener.max_connections, (share / CONNECTION_BYTES).max(1));
-    lower(&mut plugins.instances, (3 * share / plugins.memory.value.0).max(2));
-    Some(limit)
+    let limit = written.or_else(|| of_group?.try_into().ok());
+    let mut budget = overload.fit_memory.value.then_some(BUDGET_BYTES);
+    if let Some(limit) = limit {
+        let program = (limit / 8).max(PROGRAM_BYTES_MIN).min(limit / 2);
+        let share = (limit - program) / SHARES;
+        budget = Some((8 * share / MIB * MIB).min(BUDGET_BYTES));
+        lower(&mut overload.max_running, (2 * share / OPERATION_BYTES).max(1));
+        lower(&mut listener.max_connections, (share / CONNECTION_BYTES).max(1));
+        lower(&mut plugins.instances, (3 * share / plugins.memory.value.0).max(2));
+    }
+    let budget = overload.memory.clone().value().map(|size| size.0).or(budget);
+    for (part, quarters) in [(&mut overload.body_memory, 1), (&mut overload.answer_memory, 3)] {
+        if let Some(budget) = budget.filter(|_| part.is_absent()) {
+            part.value = Size(budget / 4 * quarters);
+        }
+    }
+    Fitted { limit, budget }
 }
 
 fn lower<T: Ord + Copy>(setting: &mut WithDefault<T>, fitting: T) {
@@ -54,21 +72,18 @@ mod tests {
 
     use super::*;
 
-    /// A gateway of 0.2.0 in a container of 1 GiB runs 1,024 operations at a time.
+    /// A gateway of 0.2.0 in a container of 1 GiB has 4,096 connections, and no budget.
     #[test]
     fn the_limit_of_a_control_group_lowers_defaults_only_if_the_policy_asks() {
         let group = ControlGroup { millicores: None, memory_bytes: Some(1 << 30) };
-        for (is_asked, max_running) in [(false, 1024), (true, 128)] {
+        for (is_asked, expected) in [(false, (4096, None)), (true, (2048, Some(512 * MIB)))] {
             let layers = Layers { figment: &Figment::new(), report: &Report::default() };
             let mut overload: OverloadDocument = layers.section("overload");
             overload.fit_memory.value = is_asked;
-            fit(
-                group,
-                &mut layers.section("listener"),
-                &mut overload,
-                &mut layers.section("plugin_limits"),
-            );
-            assert_eq!(overload.max_running.value, max_running);
+            let mut listener = layers.section("listener");
+            let plugins = &mut layers.section("plugin_limits");
+            let fitted = fit(group, &mut listener, &mut overload, plugins);
+            assert_eq!((listener.max_connections.value, fitted.budget), expected);
         }
     }
 }

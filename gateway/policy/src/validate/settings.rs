@@ -32,12 +32,12 @@ pub(crate) fn check(figment: &Figment, report: &Report) -> (Settings, Option<Sec
     let sealing = store::sealing(layers.section("sealing"), layers.section("sealing_keys"), report);
     let admin = self::admin(admin, report);
     let mut plugin_limits = layers.section("plugin_limits");
-    let memory_limit =
+    let fitted =
         memory::fit(ControlGroup::of_process(), &mut listener, &mut overload, &mut plugin_limits);
     let settings = Settings {
         listener: listener::listener(listener),
         tls,
-        overload: listener::overload(overload, memory_limit),
+        overload: listener::overload(overload, fitted),
         admin,
         store,
         drain,

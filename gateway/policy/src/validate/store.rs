@@ -44,6 +44,7 @@ pub(crate) fn store(document: StoreDocument, report: &Report) -> Store {
     }
     Store {
         timeout: timeout.value,
+        compress: document.compress.value,
         wait_replicas: wait_replicas.value,
         wait_timeout: wait_timeout.value,
         url: document.url.value,
@@ -100,6 +101,10 @@ pub(super) fn sealing(
             &at.place,
             format!("must be the name of a valid key in [sealing_keys], which has: {names}"),
         );
+    }
+    if let Some(place) = document.compress_above.place().filter(|_| keys.is_empty()) {
+        report
+            .warn(place, "has no effect without a sealing key; `store.compress = true` needs none");
     }
     Sealing {
         keys,

@@ -27,13 +27,13 @@ fn limits_within(memory: &str, written: &str) -> [usize; 5] {
 }
 
 #[test]
-fn a_memory_limit_lowers_defaults_until_they_fit_and_raises_none() {
-    assert_eq!(limits_within("1GiB", ""), [128, 128, 128, 2048, 3]);
-    assert_eq!(limits_within("64GiB", ""), [1024, 256, 256, 4096, 32]);
+fn a_memory_limit_lowers_defaults_until_they_fit() {
+    assert_eq!(limits_within("1GiB", ""), [1024, 128, 384, 2048, 3]);
+    assert_eq!(limits_within("64GiB", ""), [1024, 256, 768, 4096, 32]);
     for mib in [384, 500, 512, 2048, 3000, 8192] {
         let [running, bodies, answers, connections, instances] =
             limits_within(&format!("{mib}MiB"), "");
-        let most = running * 3 + bodies + answers + connections / 32 + instances * 64;
+        let most = running / 8 + bodies + answers + connections / 32 + instances * 64;
         assert!(most < mib, "{most} MiB of {mib}");
     }
     assert!(!limits_within("64MiB", "").contains(&0));
@@ -43,7 +43,21 @@ fn a_memory_limit_lowers_defaults_until_they_fit_and_raises_none() {
 fn a_memory_limit_changes_no_written_value() {
     let written = "[overload]\nmax_running = 1024\nbody_memory = \"1GiB\"\n\
                    [plugin_limits]\nmemory = \"16MiB\"\n";
-    assert_eq!(limits_within("1GiB", written), [1024, 1024, 128, 2048, 12]);
+    assert_eq!(limits_within("1GiB", written), [1024, 1024, 384, 2048, 12]);
+}
+
+#[test]
+fn one_budget_sets_the_memory_for_bodies_and_for_answers() {
+    for (written, budget, bodies, answers) in [
+        ("", None, 256, 256),
+        ("[overload]\nmemory = \"64MiB\"\n", Some(64), 16, 48),
+        ("[overload]\nmemory = \"4GiB\"\n", Some(4096), 1024, 3072),
+        ("[overload]\nmemory = \"64MiB\"\nmemory_limit = \"8GiB\"\n", Some(64), 16, 48),
+    ] {
+        let found = load_valid(&[("a.toml", &policy_with(written))], &[]).settings.overload;
+        assert_eq!(found.memory.map(|bytes| bytes >> 20), budget, "{written}");
+        assert_eq!((found.body_memory >> 20, found.answer_memory >> 20), (bodies, answers));
+    }
 }
 
 #[test]

@@ -8,6 +8,7 @@ mod selection;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Json;
 use axum::body::Body;
@@ -119,7 +120,8 @@ async fn erase_page(
             }
             let is_running =
                 may_hold_data(record) && status.is_none() && !is_unsettled(record, now());
-            let may_end_late = may_end_late(record, names.name(record), &generation.policy);
+            let (policy, room_timeout) = (&generation.policy, gateway.overload.room_timeout());
+            let may_end_late = may_end_late(record, names.name(record), policy, room_timeout);
             counts.running += u64::from(is_running || may_end_late);
             if !is_running && (status.is_some() || has_kept_key(label.as_ref())) {
                 let operation = names.name(record).map(str::to_owned);
@@ -153,8 +155,14 @@ fn may_hold_data(record: &Record) -> bool {
     }
 }
 
-/// Whether a gateway that has lost the record's lease may be alive, and still wait for the upstream.
-fn may_end_late(record: &Record, operation: Option<&str>, policy: &PolicySet) -> bool {
+/// Whether a gateway that has lost the record's lease may be alive, and still wait for the upstream, or
+/// for up to `room_timeout` for memory.
+fn may_end_late(
+    record: &Record,
+    operation: Option<&str>,
+    policy: &PolicySet,
+    room_timeout: Duration,
+) -> bool {
     let (RecordState::Dispatched { lease_until: since }
     | RecordState::Unknown { at: since, reason: UnknownReason::LeaseOver, .. }) = record.state
     else {
@@ -163,7 +171,7 @@ fn may_end_late(record: &Record, operation: Option<&str>, policy: &PolicySet) ->
     let mut routes = policy.routes.iter();
     routes.any(|route| {
         operation.is_none_or(|name| name == route.operation.as_str())
-            && now() < since.after(route.upstream_timeout)
+            && now() < since.after(route.upstream_timeout + room_timeout)
     })
 }
 

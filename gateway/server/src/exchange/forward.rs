@@ -5,20 +5,16 @@ use std::ops::ControlFlow;
 use std::pin::{Pin, pin};
 use std::time::Duration;
 
-use axum::body::Body;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, header};
-use http_body_util::BodyExt;
-use hyper::body::Body as _;
 use oncegate_core::{DispatchVerdict, OnUnknown, UnknownReason};
-use oncegate_http::errors::chain;
 use oncegate_http::headers::{host_of, joined_cookies};
 use oncegate_http::upstream::{CallError, LeaseEnd, LossCause, ResponseBody};
 use oncegate_policy::{Guard, Protocol as HttpVersion, StreamedAnswers};
 use oncegate_store::ErrorKind;
 use tokio::time::Instant;
 
-use super::body::prepend;
+use super::answer_reader::{read, read_large, unasked_bytes};
 use super::context::Context;
 use super::lookup::PlannedRecord;
 use super::permit::Dispatched;
@@ -72,7 +68,8 @@ pub(crate) async fn forward(granted: Granted) -> Result<Forwarded, Exit> {
         }
     }
     reached(Step::Cleared);
-    if Instant::now() >= lease_ends {
+    let sent_at = Instant::now();
+    if sent_at >= lease_ends {
         // The process was paused for longer than the lease, as on a suspended machine. Other
         // gateways may already treat the reservation as lost, so do not send.
         context.gateway.metrics.violation(Violation::LeaseRanOut);
@@ -84,7 +81,7 @@ pub(crate) async fn forward(granted: Granted) -> Result<Forwarded, Exit> {
     if let Some(fence) = permit.reservation().fence() {
         context.telemetry.set_fence(fence);
     }
-    let permit = permit.dispatch(guard.lease, lease_ends);
+    let mut permit = permit.dispatch(guard.lease, lease_ends);
     reached(Step::Sending);
     let lease = permit.reservation().lease_ends.clone();
     let begin = |planned: &PlannedRecord| {
@@ -98,6 +95,12 @@ pub(crate) async fn forward(granted: Granted) -> Result<Forwarded, Exit> {
         call(&context, parts, &view.body, timeout, &lease).await
     };
     Ok(match outcome {
+        ControlFlow::Break(CallOutcome::TooLarge { head, body }) => {
+            let (request, deadline) = (&parts.headers, sent_at + context.route.upstream_timeout);
+            let reading = read_large(&context, request, &mut permit, (head, body), deadline);
+            let outcome = Box::pin(reading).await;
+            Forwarded::Ended(Called { permit, keyed, outcome })
+        }
         ControlFlow::Break(outcome) => Forwarded::Ended(Called { permit, keyed, outcome }),
         ControlFlow::Continue(response) => Forwarded::Stream(permit, keyed, response),
     })
@@ -144,7 +147,7 @@ async fn call(
         }
         Ok(response) => tokio::select! {
             biased;
-            outcome = read(response, context.guard().max_answer) => outcome,
+            outcome = read(response, unasked_bytes(context)) => outcome,
             () = timeout => CallOutcome::Ambiguous(UnknownReason::UpstreamTimeout),
         },
         Err(CallError::NeverSent(why, cause)) => {
@@ -191,39 +194,6 @@ pub(super) fn reason_of(lost: LossCause) -> UnknownReason {
         LossCause::BrokenAnswer => UnknownReason::BrokenAnswer,
         LossCause::Timeout => UnknownReason::UpstreamTimeout,
     }
-}
-
-/// Buffers an answer of up to `limit` bytes. A larger one is passed on, after at most `limit`
-/// bytes of delay.
-pub(super) async fn read(response: Response<ResponseBody>, limit: usize) -> CallOutcome {
-    let (head, mut body) = response.into_parts();
-    // Boxed to make moves cheap.
-    let mut head = Box::new(head);
-    oncegate_http::headers::strip_from_response(&mut head.headers);
-    if body.size_hint().lower() > limit as u64 {
-        return CallOutcome::TooLarge { head, body: Body::new(body) };
-    }
-    let (mut buffer, mut trailers) = (BytesMut::new(), None);
-    while let Some(frame) = body.frame().await {
-        let frame = match frame {
-            Ok(frame) => frame,
-            Err(error) => {
-                tracing::warn!(cause = chain(error.as_ref()), "the upstream's answer broke off");
-                return CallOutcome::Ambiguous(UnknownReason::BrokenAnswer);
-            }
-        };
-        match frame.into_data() {
-            Ok(data) if buffer.is_empty() && data.len() <= limit && body.is_end_stream() => {
-                return CallOutcome::Whole { head, body: data, trailers };
-            }
-            Ok(data) => buffer.extend_from_slice(&data),
-            Err(frame) => trailers = frame.into_trailers().ok().map(Box::new),
-        }
-        if buffer.len() > limit {
-            return CallOutcome::TooLarge { head, body: prepend(buffer.freeze(), body) };
-        }
-    }
-    CallOutcome::Whole { head, body: buffer.freeze(), trailers }
 }
 
 /// Turns the head into the upstream request, in place: one length, one host and one key. Plugins

@@ -25,7 +25,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::gateway::Gateway;
 use crate::metrics::Violation;
-use crate::overload::{ExecutionSlot, ScopeDigest};
+use crate::overload::{Charge, ExecutionSlot, ScopeDigest, WritingTurn};
 
 /// How long a client waits for its answer to be stored. After that it gets the answer anyway.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -60,8 +60,10 @@ pub(crate) struct Reservation {
     pub(crate) scope: ScopeDigest,
     /// Counts towards `overload.max_running`.
     pub(crate) slot: Option<ExecutionSlot>,
-    /// When the head of a stream came. Its body has no timeout.
-    pub(crate) streams_since: Option<Instant>,
+    /// The memory of the answer, until it is stored.
+    pub(crate) memory: Option<Charge>,
+    /// Since when the call's timeout does not run: its answer is a stream, or has waited for memory.
+    pub(crate) untimed_since: Option<Instant>,
 }
 
 /// One reserved record.
@@ -186,7 +188,23 @@ impl Dispatched {
     /// connection and the limits of the route bound it.
     pub(crate) fn begin_stream(&mut self) {
         if let Some(reservation) = &mut self.0 {
-            (reservation.slot, reservation.streams_since) = (None, Some(Instant::now()));
+            (reservation.slot, reservation.untimed_since) = (None, Some(Instant::now()));
+        }
+    }
+
+    /// The answer begins to wait for memory. Returns the time.
+    pub(crate) fn begin_wait(&mut self) -> Instant {
+        let now = Instant::now();
+        if let Some(reservation) = &mut self.0 {
+            reservation.untimed_since = Some(now);
+        }
+        now
+    }
+
+    /// Replaces the memory that is kept for the answer until it is stored.
+    pub(crate) fn hold(&mut self, memory: Option<Charge>) {
+        if let Some(reservation) = &mut self.0 {
+            reservation.memory = memory;
         }
     }
 
@@ -199,15 +217,27 @@ impl Dispatched {
 
     /// Stores the ending. Waits a bounded time for the store and then retries in the background,
     /// because a lost ending would leave a finished execution unknown.
+    ///
+    /// A large answer first waits for its turn. That time is not bounded: each turn before it is, by the
+    /// store's timeout.
     pub(crate) async fn finish(mut self, ending: Ending) -> WriteResult {
+        let (overload, bytes) = (&self.reservation().gateway.overload, answer_bytes(&ending));
+        let memory = overload.copy_of(bytes);
+        self.hold(memory);
+        let Reservation { gateway, memory, .. } = self.reservation();
+        let turn = match memory {
+            Some(_) => self.renewing(Box::pin(gateway.overload.writing(bytes)).as_mut()).await,
+            None => None,
+        };
         match self.0.take() {
-            Some(reservation) => PendingFinish::begin(reservation, ending).finish().await,
+            Some(reservation) => PendingFinish::begin(reservation, ending).finish(turn).await,
             None => WriteResult::Pending,
         }
     }
 
     /// Releases the key. The caller needs a proof that the request was not executed.
     pub(crate) async fn release(mut self) {
+        self.hold(None);
         if let Some(reservation) = self.0.take() {
             run_detached(reservation.gateway.tasks.clone(), reservation.release()).await;
         }
@@ -279,7 +309,7 @@ impl Reservation {
     }
 
     /// The short identities, for the log.
-    fn identities(&self) -> String {
+    pub(crate) fn identities(&self) -> String {
         let short: Vec<String> =
             self.records.iter().map(|claimed| claimed.identity.short().to_string()).collect();
         short.join(" ")
@@ -323,14 +353,14 @@ impl Reservation {
 
     /// Restores a reservation that the store lost while its call is still running.
     async fn reassert(&self, claimed: &ClaimedRecord) -> bool {
-        let streamed_for = self.streams_since.map_or(Duration::ZERO, |since| since.elapsed());
+        let untimed_for = self.untimed_since.map_or(Duration::ZERO, |since| since.elapsed());
         let event = Reassert {
             claim: claimed.claim,
             fingerprint: claimed.fingerprint,
             lease: self.lease,
             retention: self.open_retention(claimed),
             refuse_for: self.refuse_for,
-            not_after: claimed.call_ends.after(streamed_for),
+            not_after: claimed.call_ends.after(untimed_for),
         };
         match self.gateway.store.reassert(&claimed.identity, event).await {
             Ok(ReassertVerdict::Restored) => {
@@ -351,7 +381,7 @@ impl Reservation {
 
     async fn finish_late(&self, claimed: &ClaimedRecord, ending: &Ending, started: Instant) {
         let until = started + claimed.retention.min(FINISH_RETRY_FOR);
-        if self.try_finish(claimed, ending, until).await.is_none() {
+        if self.try_finish(claimed, ending, until, None).await.is_none() {
             tracing::error!(
                 identity = claimed.identity.short(),
                 operation = %self.operation,
@@ -366,6 +396,7 @@ impl Reservation {
         claimed: &ClaimedRecord,
         ending: &Ending,
         until: Instant,
+        mut turn: Option<WritingTurn>,
     ) -> Option<WriteResult> {
         let retention = match ending {
             Ending::Unknown { .. } => self.open_retention(claimed),
@@ -373,6 +404,10 @@ impl Reservation {
         };
         let mut wait = BACKOFF.0;
         loop {
+            if turn.is_none() && self.memory.is_some() {
+                let waiting = self.gateway.overload.writing(answer_bytes(ending));
+                turn = Box::pin(timeout_at(until, waiting)).await.ok()?;
+            }
             let event = Finish {
                 claim: claimed.claim,
                 fingerprint: claimed.fingerprint,
@@ -380,7 +415,9 @@ impl Reservation {
                 retention,
                 refuse_for: self.refuse_for,
             };
-            match self.gateway.store.finish(&claimed.identity, event).await {
+            let result = self.gateway.store.finish(&claimed.identity, event).await;
+            drop(turn.take());
+            match result {
                 Ok(FinishVerdict::Stored) => {
                     self.gateway.waiters.wake(&claimed.identity);
                     return Some(WriteResult::Stored);
@@ -460,6 +497,14 @@ impl Reservation {
     }
 }
 
+fn answer_bytes(ending: &Ending) -> usize {
+    match ending {
+        Ending::Completed(answer) => answer.body.len(),
+        Ending::Unknown { answer, .. } => answer.as_ref().map_or(0, |answer| answer.body.len()),
+        Ending::Tombstone { .. } => 0,
+    }
+}
+
 /// An ending that is being written. If this is dropped first (drain deadline, panic, timeout), a
 /// background task writes it. A task for every ending would cost more than the write itself.
 struct PendingFinish(Option<(Box<Reservation>, Ending)>);
@@ -479,13 +524,16 @@ impl PendingFinish {
         Self(Some((reservation, ending)))
     }
 
-    async fn finish(mut self) -> WriteResult {
+    async fn finish(mut self, mut turn: Option<WritingTurn>) -> WriteResult {
         let Some((reservation, ending)) = &mut self.0 else { return WriteResult::Pending };
         let started = Instant::now();
         let mut result = WriteResult::Stored;
         let mut unwritten = Vec::new();
         for claimed in &reservation.records {
-            match reservation.try_finish(claimed, ending, started + FINISH_TIMEOUT).await {
+            match reservation
+                .try_finish(claimed, ending, started + FINISH_TIMEOUT, turn.take())
+                .await
+            {
                 Some(WriteResult::Superseded) => result = WriteResult::Superseded,
                 Some(WriteResult::Stored | WriteResult::Pending) => {}
                 None => unwritten.push(*claimed),
@@ -581,7 +629,7 @@ impl Drop for Dispatched {
         tracing::warn!(identity = reservation.identities(), operation = %reservation.operation, reason = reason.as_str(), "execution marked unknown: its request was dropped before the answer came");
         let tasks = reservation.gateway.tasks.clone();
         let finishing = PendingFinish::begin(reservation, Ending::Unknown { reason, answer: None });
-        tasks.spawn(finishing.finish());
+        tasks.spawn(finishing.finish(None));
     }
 }
 

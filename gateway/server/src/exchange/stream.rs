@@ -50,7 +50,7 @@ pub(super) fn begin(
     head.headers.remove(header::CONTENT_LENGTH);
     permit.begin_stream();
     keyed.buffered.free_body();
-    let charge = context.gateway.overload.stream_charge();
+    let charge = context.gateway.overload.charge();
     let (writer, reader) = Buffer::open(context.guard().max_answer, charge);
     // The status, or an inner gateway, may show already that the answer is not final.
     let outcome = settle::outcome_by_head(context.guard(), &keyed.buffered.parts.headers, &head);

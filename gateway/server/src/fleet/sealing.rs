@@ -3,6 +3,8 @@
 //!
 //! A gateway that has begun never goes back. Otherwise one gateway that starts without keys would make
 //! the whole fleet store answers in the clear.
+//!
+//! For the same reason, unsealed answers are not compressed while an earlier release may be running.
 
 use oncegate_policy::Sealing;
 use oncegate_store::SealingSwitch;
@@ -29,6 +31,7 @@ impl SealingGate {
 
     /// Chooses the key for this roster, and writes the result into this gateway's entry.
     pub(crate) fn decide(&mut self, roster: &Roster, own_id: &str, own: &mut Member) {
+        self.switch.pause_compression(roster.may_have_unlisted());
         if let Some(wanted) = self.wanted.clone() {
             let others = roster.listed().filter(|(id, one)| *id != own_id && one.ended.is_none());
             let others: Vec<&Member> = others.map(|(_, member)| member).collect();

@@ -15,7 +15,7 @@ use oncegate_core::UnknownReason;
 use tokio::sync::Notify;
 
 use crate::framing::text::offset_after;
-use crate::overload::StreamCharge;
+use crate::overload::Charge;
 
 /// The readers of one stream.
 const READERS_MAX: usize = 100;
@@ -56,7 +56,7 @@ struct State {
     is_whole: bool,
     /// The size up to which the buffer is whole, and then the size of the window.
     limit: usize,
-    charge: StreamCharge,
+    charge: Charge,
     /// Indexed by [`Reader::slot`].
     readers: Vec<Option<Position>>,
     /// The last piece for the first reader, and for those that have joined.
@@ -90,7 +90,7 @@ impl State {
         self.is_whole &= needed <= self.limit;
         if self.is_whole && needed > self.bytes.capacity() {
             let grown = needed.max(self.bytes.capacity() * 2).min(self.limit);
-            if self.charge.try_set(grown) {
+            if self.charge.try_set_with_reserve(grown) {
                 self.bytes.reserve_exact(grown - self.bytes.len());
             } else {
                 tracing::warn!("`overload.answer_memory` is used up: a stream will not be stored");
@@ -125,7 +125,7 @@ impl State {
 
 impl Buffer {
     /// A buffer that is whole up to `limit` bytes, with its first reader.
-    pub(crate) fn open(limit: usize, charge: StreamCharge) -> (Writer, Reader) {
+    pub(crate) fn open(limit: usize, charge: Charge) -> (Writer, Reader) {
         let readers = vec![Some(Position { offset: 0, waker: None })];
         let bytes = VecDeque::new();
         let state = State { bytes, start: 0, is_whole: true, limit, charge, readers, last: None };

@@ -128,6 +128,7 @@ mod tests {
             max_running: 1,
             max_waiting: 1,
             max_wait: Duration::ZERO,
+            memory: None,
             body_memory: 1,
             answer_memory: 1,
             memory_limit: None,

@@ -21,6 +21,7 @@ use chacha20poly1305::aead::{Aead, Payload};
 use chacha20poly1305::{KeyInit, XChaCha20Poly1305, XNonce};
 use oncegate_core::{Answer, Identity};
 
+use super::compression::{compressed, decompressed};
 use super::keyring::{Keyring, SealingKey};
 use crate::record::{decode_answer, encode_answer};
 use crate::{Certainty, Error, ErrorKind};
@@ -28,8 +29,6 @@ use crate::{Certainty, Error, ErrorKind};
 const FORMAT: u8 = 1;
 const LABEL: &[u8] = b"oncegate sealed answer 1";
 const NONCE_LEN: usize = 24;
-/// A larger uncompressed length is corruption. It is far above what any policy allows.
-const PLAIN_BYTES_MAX: usize = 1 << 30;
 /// How many different reasons for not opening are logged. It is limited because key names come from
 /// the store.
 pub(super) const CAUSES_MAX: usize = 64;
@@ -109,22 +108,6 @@ pub(super) fn seal_bytes(
     body.extend_from_slice(&nonce);
     body.extend_from_slice(&sealed);
     Ok(body)
-}
-
-/// `None` where it would not be smaller.
-fn compressed(plain: &[u8]) -> Option<Vec<u8>> {
-    let mut bytes = u32::try_from(plain.len()).ok()?.to_be_bytes().to_vec();
-    bytes.extend_from_slice(&lz4_flex::block::compress(plain));
-    (bytes.len() < plain.len()).then_some(bytes)
-}
-
-fn decompressed(bytes: &[u8]) -> Option<Vec<u8>> {
-    let (len, bytes) = bytes.split_first_chunk::<4>()?;
-    let len = usize::try_from(u32::from_be_bytes(*len)).ok()?;
-    if len > PLAIN_BYTES_MAX {
-        return None;
-    }
-    lz4_flex::block::decompress(bytes, len).ok().filter(|plain| plain.len() == len)
 }
 
 /// Opens an envelope. The error is a message for the operator.
@@ -300,16 +283,5 @@ mod tests {
             assert_eq!(sealed.body.len() < body.len(), smaller, "{above:?}");
             assert_eq!(open(&ring, &ID, AnswerKind::Finished, &sealed), Ok(plain));
         }
-    }
-
-    #[test]
-    fn a_compressed_length_that_is_not_true_is_refused() {
-        let mut bytes = compressed(&[b'x'; 1000]).expect("smaller");
-        assert_eq!(decompressed(&bytes), Some(vec![b'x'; 1000]));
-        for wrong in [0u32, 999, 1001, 1 << 20, u32::MAX] {
-            bytes[..4].copy_from_slice(&wrong.to_be_bytes());
-            assert_eq!(decompressed(&bytes), None, "{wrong}");
-        }
-        assert_eq!(decompressed(b"abc"), None);
     }
 }

@@ -244,6 +244,25 @@ async fn sealing_is_switched_on_under_traffic_and_off_again() {
     assert!(replays(&verdict_of(&*store, 4, 2).await, b"plain again"));
 }
 
+#[tokio::test]
+async fn a_compressed_answer_is_read_by_every_wrapper_that_accepts_unsealed_records() {
+    let (_, store, _) = memory();
+    let (body, keyless) = ([b'x'; 5000], Keyring::default());
+    let switch = keyless.switch();
+    let compressing = SealedStore::new(store.clone(), keyless, ACCEPTING).with_compression(true);
+    done(&compressing, 1, &body).await;
+    assert!(!replays(&verdict_of(&*store, 1, 2).await, &body), "it is stored as it came");
+    for ring in [Keyring::default(), ring(&["a"])] {
+        let reader = SealedStore::new(store.clone(), ring, ACCEPTING);
+        assert!(replays(&verdict_of(&reader, 1, 2).await, &body));
+    }
+    assert!(is_unreadable(&verdict_of(&sealed(&store, &["a"]), 1, 2).await));
+
+    switch.pause_compression(true);
+    done(&compressing, 2, &body).await;
+    assert!(replays(&verdict_of(&*store, 2, 2).await, &body), "an earlier release can read it");
+}
+
 /// Two gateways in the middle of a rotation: the new key is current for one of them only.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_gateways_in_mid_rotation_let_one_caller_proceed() {

@@ -5,6 +5,7 @@ use crate::http1::{Connection, Request};
 use crate::policy::{OPERATION, PAYMENTS, Policy, Route};
 use crate::store::{Store, StoreKind};
 use crate::upstream::{Reply, Upstream};
+use crate::wait::{Gate, until};
 use crate::world::{KEY, payment};
 
 /// The noise of a memory measurement.
@@ -59,6 +60,40 @@ pub(super) async fn unread_replays(clients: usize) -> f64 {
         unread.push(connection);
     }
     gateway.memory_bytes().saturating_sub(before).max(NOISE_BYTES) as f64
+}
+
+/// The gateway's peak memory with this many answers of 1 MB that end together, and a budget of 64 MiB.
+/// Every answer must arrive whole, and be replayed.
+pub async fn large_answers(operations: usize) -> f64 {
+    const ANSWER: usize = 1_000_000;
+    let (upstream, store) = (Upstream::start().await, Store::start(StoreKind::Redis));
+    let policy = Policy::payments(&upstream).section("[overload]\nmemory = \"64MiB\"\n");
+    let launch = Launch::new(&store, policy).env("ONCEGATE_STORE__TIMEOUT", "10s");
+    let gateway =
+        launch.env("ONCEGATE_LISTENER__MAX_CONNECTIONS_PER_ADDRESS", "4096").start().await;
+    let gate = Gate::new();
+    // Answers with and without a length.
+    for n in 0..operations {
+        let reply = Reply::status(201).body(vec![b'x'; ANSWER]).held_by(&gate);
+        upstream.next(if n % 2 == 0 { reply } else { reply.chunked() });
+    }
+    let request = |n| payment(format!("\"{n}\""));
+    let running: Vec<_> = (0..operations).map(|n| gateway.spawn_send(request(n))).collect();
+    upstream.until_runs(operations).await;
+    gate.open();
+    for answer in running {
+        let answer = answer.await.expect("the client lives");
+        assert_eq!((answer.status, answer.body.len()), (201, ANSWER));
+    }
+    for n in 0..operations {
+        let replay = async || {
+            let answer = gateway.send(request(n)).await;
+            (answer.outcome() == Some("replayed")).then_some(answer.body.len())
+        };
+        assert_eq!(until("a replay", replay).await, ANSWER);
+    }
+    assert_eq!(upstream.runs(), operations);
+    gateway.memory_peak_bytes() as f64
 }
 
 /// The length of `/metrics` when so many routes have served a request, in bytes.

@@ -77,7 +77,8 @@ async fn reserved_after(gateway: &Arc<Gateway>, may_land_late: bool) -> Reserved
         lease_ends: LeaseEnd::new(Instant::now() + LEASE),
         scope: [0; 16],
         slot: None,
-        streams_since: None,
+        memory: None,
+        untimed_since: None,
     })
 }
 

@@ -18,8 +18,9 @@ use serde_json::Value;
 use tokio::time::{Instant, sleep_until};
 
 use crate::blocking_pool::is_large;
+use crate::exchange::answer_reader;
 use crate::exchange::context::Context;
-use crate::exchange::forward::{self, quoted};
+use crate::exchange::forward::quoted;
 use crate::exchange::stage::CallOutcome;
 use crate::exchange::stored_answer::to_stored;
 use crate::recording::ProbeCapture;
@@ -215,7 +216,7 @@ async fn try_send(
         }
     };
     let limit = context.guard().max_answer;
-    let read = tokio::time::timeout_at(deadline, forward::read(response, limit));
+    let read = tokio::time::timeout_at(deadline, answer_reader::read(response, limit));
     match read.await {
         Ok(CallOutcome::Whole { head, body, trailers }) => {
             query.probed.set_answer(&head, Some(&body));

@@ -150,6 +150,13 @@ impl<'a> Inspector<'a> {
         }
     }
 
+    /// The bytes that the client has not been given yet.
+    pub(crate) fn size(&self) -> usize {
+        let pending =
+            if let Mode::Messages(splitter, _) = &self.mode { splitter.pending() } else { 0 };
+        self.held.len() + pending
+    }
+
     /// Whether more of the body can change nothing: it is malformed, or too much follows its end.
     pub(crate) fn is_finished(&self) -> bool {
         matches!(self.mode, Mode::Malformed) || self.has_last() && self.held.len() > self.limit

@@ -365,7 +365,8 @@ impl<'a> Attempt<'a> {
             lease_ends: LeaseEnd::new(self.started + lease),
             scope,
             slot: Some(slot),
-            streams_since: None,
+            memory: None,
+            untimed_since: None,
         })
     }
 

@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 
 use crate::exchange::stage::CallOutcome;
+use crate::overload::Charge;
 
 /// The body that the client reads.
 pub(super) struct Tee {
@@ -39,6 +40,7 @@ struct AnswerCopy {
     head: Box<Parts>,
     bytes: BytesMut,
     limit: usize,
+    charge: Option<Charge>,
     sender: oneshot::Sender<CallOutcome>,
 }
 
@@ -59,18 +61,24 @@ impl AnswerCopy {
 }
 
 impl Tee {
-    /// `sender` gets one result: the whole answer if it has at most `limit` bytes, or why there is
-    /// none.
+    /// `sender` gets one result: the whole answer if it has at most `limit` bytes and fits the memory
+    /// budget, or why there is none.
     pub(super) fn new(
         tasks: &TaskTracker,
         head: &Parts,
         from: Body,
         limit: usize,
+        charge: Option<Charge>,
         drain_limit: DrainLimit,
         sender: oneshot::Sender<CallOutcome>,
     ) -> Self {
-        let copy =
-            AnswerCopy { head: Box::new(head.clone()), bytes: BytesMut::new(), limit, sender };
+        let copy = AnswerCopy {
+            head: Box::new(head.clone()),
+            bytes: BytesMut::new(),
+            limit,
+            charge,
+            sender,
+        };
         let mut tee = Self { from, copy: Some(copy), tasks: tasks.clone(), drain_limit };
         if tee.from.size_hint().lower() > limit as u64 {
             tee.end(AnswerCopy::too_large);
@@ -89,10 +97,14 @@ impl Tee {
     fn copy_frame(&mut self, frame: &Frame<Bytes>) {
         let Some(copy) = &mut self.copy else { return };
         match frame.data_ref() {
-            Some(data) if copy.bytes.len() + data.len() > copy.limit => {
-                self.end(AnswerCopy::too_large)
+            Some(data) => {
+                let bytes = copy.bytes.len() + data.len();
+                let fits = |charge: &mut Charge| charge.try_set_with_reserve(bytes);
+                match bytes <= copy.limit && copy.charge.as_mut().is_none_or(fits) {
+                    true => copy.bytes.extend_from_slice(data),
+                    false => self.end(AnswerCopy::too_large),
+                }
             }
-            Some(data) => copy.bytes.extend_from_slice(data),
             None => self.end(|copy| copy.whole(frame.trailers_ref())),
         }
     }

@@ -105,7 +105,7 @@ pub(super) async fn pump(
     let (mut unattended, mut end_deadline) = (None::<Unattended>, None);
     let (mut last_bytes, mut trailers) = ([b'\n'; 3], None);
     let mut timer = pin!(sleep_until(Instant::now() + settings.idle_timeout));
-    let mut idle_since = None;
+    let (mut idle_since, mut _held_back) = (None, None);
     let result = loop {
         if writer.has_readers() {
             unattended = None;
@@ -154,6 +154,7 @@ pub(super) async fn pump(
         idle_since = None;
         let size = data.len();
         writer.write(&inspector.push(data).await);
+        _held_back = context.gateway.overload.copy_of(inspector.size());
         if inspector.is_finished() {
             break Ok(());
         }

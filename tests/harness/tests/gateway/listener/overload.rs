@@ -67,6 +67,51 @@ async fn unread_replays_stay_within_answer_memory() {
     assert_eq!(world.upstream.runs(), 2);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn large_answers_that_end_together_stay_within_the_budget_and_are_all_stored() {
+    let idle = requests::large_answers(1).await;
+    let growth_mib = (requests::large_answers(200).await - idle) / f64::from(1 << 20);
+    // The budget, 32 MiB for copies on the way to the store, and 160 KiB for each operation.
+    assert!(growth_mib < 64.0 + 32.0 + 32.0, "{growth_mib} MiB");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_answer_that_waits_for_memory_keeps_its_lease_and_outlasts_the_upstream_timeout() {
+    const ANSWER: usize = 16 << 20;
+    let world = World::start(StoreKind::Embedded, |upstream| {
+        let route = Route::guarded(OPERATION, PAYMENTS).set("max_answer", "\"32MiB\"");
+        let route = route.set("upstream_timeout", "\"3s\"").set("lease", "\"3s\"");
+        Policy::with(upstream).route(route).section("[overload]\nmemory = \"24MiB\"\n")
+    })
+    .await;
+    let gate = Gate::new();
+    world.upstream.always(|_| Reply::status(201).body(vec![b'x'; ANSWER]));
+    world.pay("\"unread\"").await.is_fresh(201);
+    world.upstream.next(Reply::status(201).body(vec![b'y'; ANSWER]).held_by(&gate));
+    let waiting = world.gateway.spawn_send(payment(KEY));
+    world.upstream.until_runs(2).await;
+    let mut unread = Connection::to(world.gateway.address()).await;
+    unread.send(&payment("\"unread\"")).await.expect("sent");
+    let head = patiently("an answer", unread.answer_head("POST")).await.expect("an answer");
+    assert_eq!(head.outcome(), Some("replayed"));
+    gate.open();
+    until("six renewals, which take longer than the timeout", async || {
+        let renewals = world.gateway.metrics().await.sum("oncegate_lease_renewals_total", &[]);
+        (renewals >= 6).then_some(())
+    })
+    .await;
+    world.pay("\"new\"").await.is_problem(503, "overloaded", "same-key");
+    drop(unread);
+    let first = waiting.await.expect("the client lives");
+    assert_eq!((first.status, first.body.len()), (201, ANSWER));
+    until("a replay", async || {
+        let again = world.pay(KEY).await;
+        (again.status == 201).then(|| assert!(again.body == first.body))
+    })
+    .await;
+    assert_eq!(world.upstream.runs(), 2);
+}
+
 async fn limited_world(overload: &str) -> World {
     World::start(StoreKind::Redis, |upstream| {
         Policy::with(upstream)

@@ -125,7 +125,7 @@ async fn written_resources_are_used_and_logged() {
         .start()
         .await;
     gateway.until_logged("resources").await;
-    for expected in ["threads=3", "memory_limit=1GiB", "max_running=128"] {
+    for expected in ["threads=3", "memory_limit=1GiB", "memory=512MiB"] {
         assert!(gateway.log().contains(expected), "{}", gateway.log());
     }
     gateway.send(payment(KEY)).await.is_fresh(201);

@@ -1,6 +1,7 @@
 //! The gateway and its store: cost, topologies, outages and data loss.
 
 mod backup;
+mod compression;
 mod costs;
 mod cuts;
 mod data_loss;

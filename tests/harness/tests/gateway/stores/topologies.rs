@@ -176,12 +176,21 @@ async fn an_open_circuit_breaker_shows_in_readiness_and_metrics() {
     let ready = async || gateway.metrics().await.sum("oncegate_store_ready", &[]);
     assert_eq!(ready().await, 1);
     server.cli(&["CLIENT", "PAUSE", "600000", "WRITE"]);
-    let reported = until("calls to be held back", async || {
-        gateway.send(payment("\"late\"")).await.is_problem(503, "store-unavailable", "same-key");
+    let traffic = async {
+        loop {
+            let refused = gateway.send(payment("\"late\"")).await;
+            refused.is_problem(503, "store-unavailable", "same-key");
+        }
+    };
+    // Beside the traffic, because one request takes longer than the breaker stays open.
+    let asking = until("calls to be held back", async || {
         let reported = gateway.ask("/readyz").await;
         reported.text().contains("held back").then_some(reported)
-    })
-    .await;
+    });
+    let reported = tokio::select! {
+        reported = asking => reported,
+        never = traffic => never,
+    };
     assert_eq!(reported.status, 503);
     let metrics = until("a call to be counted as held back", async || {
         gateway.send(payment("\"late\"")).await;
