@@ -29,14 +29,9 @@ names() { cargo tree --locked --target "$musl" --edges normal,no-proc-macro --pr
 
 build() { # the compiler's flag for the profile
   local selected=(--package oncegate --package oncegate-yardsticks --features oncegate/aws-lc) profiled
-  # The compilers of plugins serve no request, and libraries in C take no flag. Both are built only once.
-  profiled=$(comm -23 <(names "${selected[@]}" | grep -v -- '-sys$') \
+  # The compilers of plugins serve no request. They get no profile, and so are built only once.
+  profiled=$(comm -23 <(names "${selected[@]}") \
     <(names --package wasmtime-internal-cranelift --package wasmtime-internal-winch --package wit-component))
-  # Cargo does not see the flags that a wrapper adds.
-  if [ -e "$built/flag" ] && [ "$(cat "$built/flag")" != "$1" ]; then
-    xargs printf -- '--package=%s\n' <<<"$profiled" | xargs cargo clean --quiet "${for_release[@]}" --target-dir "$built"
-  fi
-  mkdir -p "$built" && echo "$1" >"$built/flag"
   RUSTC_WRAPPER=$PWD/deploy/release/rustc.sh PROFILED=${profiled//$'\n'/ } PROFILE_FLAG=$1 \
     cargo build "${for_release[@]}" --target-dir "$built" "${selected[@]}" --bins
   publish "$built" oncegate gwfloor hproxy

@@ -4,12 +4,19 @@
 #   PROFILED      the packages that get PROFILE_FLAG
 #   PROFILE_FLAG  -Cprofile-generate or -Cprofile-use=FILE
 set -eu
-# Build scripts and macros run on this machine, and have no `--target`.
-[[ " $* " == *" --target "* ]] || exec "$@"
+# Build scripts and macros run on this machine, and have no `--target`. Probes have no output name.
+[[ " $* " == *" --target "* && "$*" == *" extra-filename="* ]] || exec "$@"
+
 # The program that counts is linked without LTO, which saves minutes. That needs machine code for each crate.
-if [[ " $PROFILED " != *" ${CARGO_PKG_NAME:-?} "* ]]; then
-  exec "$@" -Clinker-plugin-lto=no
-elif [ "$PROFILE_FLAG" = -Cprofile-generate ]; then
-  exec "$@" -Clinker-plugin-lto=no -Clto=off "$PROFILE_FLAG"
-fi
-exec "$@" "$PROFILE_FLAG"
+[[ " $PROFILED " == *" $CARGO_PKG_NAME "* ]] || exec "$@" -Clinker-plugin-lto=no
+flags=("$PROFILE_FLAG")
+[ "$PROFILE_FLAG" != -Cprofile-generate ] || flags+=(-Clinker-plugin-lto=no -Clto=off)
+"$@" "${flags[@]}"
+
+# With this line in the crate's list of dependencies, Cargo compiles it again when the flag changes.
+for word; do
+  [ "${previous:-}" != --out-dir ] || folder=$word
+  [[ $word != extra-filename=* ]] || suffix=${word#*=}
+  previous=$word
+done
+echo "# env-dep:PROFILE_FLAG=$PROFILE_FLAG" >>"$folder/$CARGO_CRATE_NAME$suffix.d"

@@ -136,12 +136,17 @@ impl FaultProxy {
 
     /// As [`FaultProxy::start`], on another thread: for callers that block or have no runtime.
     pub fn start_in_background(server: SocketAddr) -> Self {
+        Self::start_in_background_with(server, Network::default())
+    }
+
+    /// As [`FaultProxy::start_in_background`], with this network.
+    pub fn start_in_background_with(server: SocketAddr, network: Network) -> Self {
         static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
             let mut builder = runtime::Builder::new_multi_thread();
             builder.worker_threads(1).enable_all().build().expect("a runtime")
         });
         let _context = RUNTIME.enter();
-        Self::start(server)
+        Self::start_with(server, network)
     }
 
     /// As [`FaultProxy::start`], with this network.

@@ -6,7 +6,11 @@
 //!
 //! `bench --only P2` measures one target in about a minute.
 
+mod answers;
+mod bare;
+mod budget;
 mod capacity;
+mod compression;
 mod contenders;
 mod fairness;
 mod gateway;
@@ -135,6 +139,9 @@ fn main() -> Result<()> {
         }
     }
     findings.sort_by_key(|finding| finding.target[1..].parse::<u8>().ok());
+    let measured = format!("Measured: {}.\n", versions::of_gateway()?);
+    print!("{measured}");
+    table.push_str(&measured);
     let file = report::save(&results()?, &table, &rounds, &findings)?;
     println!("All samples: {}\n", file.display());
     println!("{}", verdict(&findings));

@@ -21,9 +21,29 @@ const SLOW_SECONDS: &str = "0.05";
 
 /// Answers everything at once, and `/slow` after a while.
 pub(crate) fn upstream(scratch: &Path) -> Result<Process> {
+    upstream_with("", scratch)
+}
+
+/// The same, but every path has this answer. With `?at=SECONDS`, it comes when that time since 1970 is
+/// reached.
+pub(crate) fn upstream_of(answer: &str, scratch: &Path) -> Result<Process> {
+    let file = scratch.join("answer.json");
+    fs::write(&file, answer)?;
+    let location = format!(
+        "location ~ . {{ content_by_lua_block {{\n\
+         local answer = package.loaded.answer or io.open({file:?}):read('*a')\n\
+         package.loaded.answer = answer\n\
+         ngx.header.content_length = #answer\n\
+         if ngx.var.arg_at then ngx.sleep(math.max(ngx.var.arg_at - ngx.now(), 0.001)) end\n\
+         ngx.print(answer) }} }}\n"
+    );
+    upstream_with(&location, scratch)
+}
+
+fn upstream_with(location: &str, scratch: &Path) -> Result<Process> {
     let address = free_address()?;
     let server = format!(
-        "listen {address} backlog=4096;\n\
+        "{location}listen {address} backlog=4096;\n\
          default_type application/json;\n\
          client_max_body_size 64m;\n\
          location / {{ return 200 '{ANSWER}'; }}\n\

@@ -21,19 +21,18 @@ const LOADS: [(&str, &str); 2] = [
 ];
 
 /// Each part, and words in the names of its functions or files. The first part that fits counts.
-const PARTS: [(&str, &[&str]); 9] = [
+const PARTS: [(&str, &[&str]); 8] = [
     ("kernel", &["[kernel", "[vdso]"]),
     ("digests", &["sha2::", "blake3"]),
     ("allocator", &["malloc", "realloc", "_int_free", "cfree", "unlink_chunk", " mi_", " _mi_"]),
-    ("copying and comparing memory", &["memmove", "memcpy", "memset", "memcmp"]),
-    ("C library, mostly around system calls", &["libc.so"]),
+    ("copying and comparing memory", &["memmove", "memcpy", "memset", "memcmp", " bcmp"]),
     ("Redis client and store", &["redis::", "combine::", "oncegate_store::"]),
     (
         "HTTP and runtime",
         &["hyper::", "hyper_util::", "http::", "httparse", "tokio", "serve_stream"],
     ),
     ("routes, keys, limits, metrics", &["oncegate_", "gwfloor::"]),
-    ("generic code: futures, collections", &[""]),
+    ("the rest: futures, collections, C library", &[""]),
 ];
 
 pub(crate) fn print(scratch: &Path, rounds: usize) -> Result<()> {
@@ -118,6 +117,6 @@ mod tests {
                        5502 [unknown] (/bin/oncegate)\n\
                        5503 mi_malloc_aligned (/bin/oncegate)\n";
         let percent = shares(samples).map(|share| (share * 100.0) as u8);
-        assert_eq!(percent, [20, 0, 40, 0, 0, 20, 0, 0, 20]);
+        assert_eq!(percent, [20, 0, 40, 0, 20, 0, 0, 20]);
     }
 }

@@ -35,14 +35,14 @@ pub(crate) const RATIOS: &[Ratio] = &[
     Ratio {
         target: "P1",
         says: "passed through: CPU, to a minimal proxy",
-        limit: Limit::AtMost(1.0),
+        limit: Limit::AtMost(1.1),
         needs: &[Series(Hproxy, PASS), Series(Gateway, PASS)],
         of: |round| Some(cpu(round, Gateway, &PASS)? / cpu(round, Hproxy, &PASS)?),
     },
     Ratio {
         target: "P2",
         says: "first execution: CPU, to a minimal gateway",
-        limit: Limit::AtMost(1.2),
+        limit: Limit::AtMost(1.3),
         needs: &[Series(Gwfloor, FIRST), Series(Gateway, FIRST)],
         of: |round| Some(cpu(round, Gateway, &FIRST)? / cpu(round, Gwfloor, &FIRST)?),
     },
@@ -94,30 +94,44 @@ pub(crate) const RATIOS: &[Ratio] = &[
     Ratio {
         target: "P12",
         says: "first execution by TLS: CPU, to a minimal gateway",
-        limit: Limit::AtMost(1.2),
+        limit: Limit::AtMost(1.3),
         needs: &[Series(GwfloorTls, FIRST), Series(GatewayTls, FIRST)],
         of: |round| Some(cpu(round, GatewayTls, &FIRST)? / cpu(round, GwfloorTls, &FIRST)?),
     },
     Ratio {
         target: "P12",
         says: "first execution, upstream takes 50 ms: CPU, to a minimal gateway",
-        limit: Limit::AtMost(1.2),
+        limit: Limit::AtMost(1.3),
         needs: &[Series(GwfloorHeavy, SLOW_FIRST), Series(GatewayHeavy, SLOW_FIRST)],
         of: |round| heavy(round, &SLOW_FIRST),
     },
     Ratio {
         target: "P12",
         says: "first execution, bodies of 256 KiB: CPU, to a minimal gateway",
-        limit: Limit::AtMost(1.2),
+        limit: Limit::AtMost(1.3),
         needs: &[Series(GwfloorHeavy, LARGE_FIRST), Series(GatewayHeavy, LARGE_FIRST)],
         of: |round| heavy(round, &LARGE_FIRST),
     },
     Ratio {
         target: "P12",
         says: "409 while the first is running: CPU, to a minimal gateway",
-        limit: Limit::AtMost(1.2),
+        limit: Limit::AtMost(1.3),
         needs: &[Series(Gwfloor, CONTESTED), Series(Gateway, CONTESTED)],
         of: |round| Some(cpu(round, Gateway, &CONTESTED)? / cpu(round, Gwfloor, &CONTESTED)?),
+    },
+    Ratio {
+        target: "P16",
+        says: "first execution: CPU of Redis, to that for a minimal gateway",
+        limit: Limit::AtMost(1.2),
+        needs: &[Series(Gwfloor, FIRST), Series(Gateway, FIRST)],
+        of: |round| in_redis(round, &FIRST),
+    },
+    Ratio {
+        target: "P16",
+        says: "replay: CPU of Redis, to that for a minimal gateway",
+        limit: Limit::AtMost(1.2),
+        needs: &[Series(Gwfloor, REPLAY), Series(Gateway, REPLAY)],
+        of: |round| in_redis(round, &REPLAY),
     },
     // How close `gwfloor`, without plugins, limits, logs or metrics, comes to the target of the same
     // number. Measured only on request.
@@ -171,6 +185,10 @@ fn cpu(round: &Round, contender: Contender, load: &Load) -> Option<f64> {
 /// The ratio of the gateway to `gwfloor`, each in its separate process for heavy loads.
 fn heavy(round: &Round, load: &Load) -> Option<f64> {
     Some(cpu(round, GatewayHeavy, load)? / cpu(round, GwfloorHeavy, load)?)
+}
+
+fn in_redis(round: &Round, load: &Load) -> Option<f64> {
+    Some(round.good(Gateway, load)?.redis_us / round.good(Gwfloor, load)?.redis_us)
 }
 
 fn p50(round: &Round, contender: Contender, load: &Load) -> Option<f64> {

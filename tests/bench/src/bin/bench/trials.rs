@@ -5,7 +5,9 @@ use std::path::Path;
 use anyhow::Result;
 use oncegate_bench::Finding;
 
-use crate::{capacity, fairness, growth, memory, merging, start, streams, wire};
+use crate::{
+    bare, budget, capacity, compression, fairness, growth, memory, merging, start, streams, wire,
+};
 
 pub(crate) struct Trial<'a> {
     pub(crate) scratch: &'a Path,
@@ -16,7 +18,7 @@ pub(crate) struct Trial<'a> {
 
 type Run = fn(&Trial<'_>) -> Result<Vec<Finding>>;
 
-/// Targets and how they are tried, the quick ones first. F12 and C1 are no targets, and are only tried
+/// Targets and how they are tried, the quick ones first. F12, F16 and C1 are no targets, and are only tried
 /// when they are asked for.
 pub(crate) const TRIALS: &[(&str, Run)] = &[
     ("P6", wire::commands),
@@ -24,11 +26,14 @@ pub(crate) const TRIALS: &[(&str, Run)] = &[
     ("P13", streams::first_event),
     ("P14", streams::cpu_for_events),
     ("P15", streams::many_streams),
+    ("P17", compression::sizes_and_costs),
+    ("P18", budget::large_answers),
     ("P12", fairness::beside_large_json),
     ("F12", fairness::beside_a_proxy),
     ("P9", merging::throughput),
     ("P7", memory::idle_connections),
     ("P7", memory::many_keys),
     ("P8", growth::slopes),
+    ("F16", bare::commands),
     ("C1", capacity::shards),
 ];

@@ -1,7 +1,11 @@
 //! The versions of the contenders: reported by the programs, or pinned in files of this repository.
 
 use std::collections::BTreeSet;
+use std::fs;
 use std::process::Command;
+
+use anyhow::Result;
+use sha2::{Digest, Sha256};
 
 use crate::contenders::Contender;
 use crate::gateway;
@@ -16,6 +20,14 @@ pub(crate) fn of(contenders: impl Iterator<Item = Contender>) -> String {
     let mut versions: BTreeSet<String> = contenders.flat_map(of_one).collect();
     versions.insert(version_output("redis", "redis-server", "--version"));
     versions.into_iter().collect::<Vec<_>>().join(", ")
+}
+
+/// The gateway's file and its digest, which `make packages` prints too.
+pub(crate) fn of_gateway() -> Result<String> {
+    let program = gateway::program()?;
+    let digest = Sha256::digest(fs::read(&program)?);
+    let digits: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
+    Ok(format!("{}, sha256:{digits}", program.display()))
 }
 
 fn of_one(who: Contender) -> Vec<String> {

@@ -1,0 +1,72 @@
+//! The unavoidable part of Redis's work for a first execution: its commands, without any logic.
+
+use anyhow::{Context, Result};
+use oncegate_bench::{Finding, Limit, Spread, cpu_of};
+use redis::{Pipeline, Value};
+
+use crate::contenders::{pid_of, syncing};
+use crate::trials::Trial;
+
+/// The calls that arrive together. Under the load of P16, batches have about ten.
+const TOGETHER: usize = 10;
+const BATCHES: usize = 1_000;
+
+/// The sizes in P16: a running record, its label, and the answer with its headers.
+const RECORD: &[u8] = &[b'r'; 87];
+const LABEL: &[u8] = &[b'l'; 58];
+const ANSWER: &[u8] = &[b'a'; 400];
+
+pub(crate) fn commands(trial: &Trial<'_>) -> Result<Vec<Finding>> {
+    let server = syncing("everysec");
+    let load = |script| server.cli(&["SCRIPT", "LOAD", script]);
+    let bare = load(include_str!("../../../scripts/bare.lua"));
+    let reserve = load(include_str!("../../../scripts/reserve.lua"));
+    let complete = load(include_str!("../../../scripts/complete.lua"));
+    let of_gateway = |first: usize| {
+        let names: Vec<_> =
+            (first..first + TOGETHER).map(|n| format!("oncegate:{{{n:064}}}")).collect();
+        [("reserve", RECORD.to_vec()), ("finish", [RECORD, ANSWER].concat())].map(
+            |(step, record)| {
+                let mut calls = redis::pipe();
+                calls
+                    .cmd("EVALSHA")
+                    .arg(&bare)
+                    .arg(TOGETHER)
+                    .arg(&names)
+                    .arg(step)
+                    .arg(record)
+                    .arg(LABEL);
+                calls
+            },
+        )
+    };
+    let of_floor = |first: usize| {
+        let [mut reserves, mut completes] = [redis::pipe(), redis::pipe()];
+        for name in (first..first + TOGETHER).map(|n| format!("floor:{n:026}")) {
+            let (digest, owner) = (&RECORD[..32], &RECORD[..16]);
+            reserves
+                .cmd("EVALSHA")
+                .arg(&reserve)
+                .arg(1)
+                .arg(&name)
+                .arg(digest)
+                .arg(owner)
+                .arg(30_000);
+            completes.cmd("EVALSHA").arg(&complete).arg(1).arg(&name).arg(digest).arg(owner);
+            completes.arg(ANSWER).arg(3_600_000);
+        }
+        [reserves, completes]
+    };
+    let mut connection = redis::Client::open(server.url())?.get_connection()?;
+    let mut cost = |calls: &dyn Fn(usize) -> [Pipeline; 2], round: usize| -> Result<f64> {
+        let before = cpu_of(pid_of(&server));
+        for calls in (round * BATCHES..(round + 1) * BATCHES).flat_map(|n| calls(n * TOGETHER)) {
+            calls.query::<Value>(&mut connection).context("a script failed")?;
+        }
+        Ok((cpu_of(pid_of(&server)) - before).as_secs_f64())
+    };
+    let pair = |round| Ok((cost(&of_gateway, round)?, cost(&of_floor, round)?));
+    let pairs: Vec<_> = (0..trial.rounds).map(pair).collect::<Result<_>>()?;
+    let says = "the commands of a first execution without logic: CPU of Redis, to that for a minimal gateway";
+    Ok(vec![Finding::new("F16", says.to_owned(), Limit::AtMost(1.2), Spread::of_pairs(&pairs).0)])
+}
