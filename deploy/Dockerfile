@@ -3,6 +3,8 @@
 #   docker build -f deploy/Dockerfile -t oncegate .
 #   docker run --read-only -v oncegate:/data -v "$PWD/policies:/etc/oncegate:ro" -p 8080:8080 oncegate
 #
+# The image of `make packages` is faster: its program is optimised with a profile, and replaces the first stage.
+#
 # On Alpine the compiler's own target is musl, which links statically and, unlike a static glibc,
 # resolves names without further files.
 FROM rust:1.95-alpine3.22 AS build
