@@ -1,8 +1,8 @@
-//! Sends calls that arrive together in one run of their script. Starting a script costs Redis about as
-//! much as the work of one call.
+//! Sends calls that arrive together in one run of their script. Starting a script is a third of
+//! what a call costs Redis.
 //!
-//! A connection has at most [`TURNS_MAX`] turns under way. Further calls collect until a reply comes.
-//! So batches grow when Redis is busy, and a single call waits for nothing.
+//! A *turn* sends all waiting calls, in one command for each script. While [`TURNS_MAX`] turns are
+//! unanswered, further calls collect. So batches grow when Redis is busy, and an idle one delays no call.
 //!
 //! One call cannot fail another. Whatever Redis refuses or leaves undone is sent again alone, and gets its
 //! own error there.

@@ -112,6 +112,45 @@ async fn an_answer_that_waits_for_memory_keeps_its_lease_and_outlasts_the_upstre
     assert_eq!(world.upstream.runs(), 2);
 }
 
+/// This takes the 30 s for which an answer waits.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn without_memory_a_success_is_passed_on_with_a_warning_and_a_failure_is_still_read() {
+    const ANSWER: usize = 16 << 20;
+    let world = World::start(StoreKind::Embedded, |upstream| {
+        let route = Route::guarded(OPERATION, PAYMENTS).set("max_answer", "\"32MiB\"");
+        Policy::with(upstream).route(route).section("[overload]\nmemory = \"24MiB\"\n")
+    })
+    .await;
+    let (gate, large) = (Gate::new(), |status| Reply::status(status).body(vec![b'x'; ANSWER]));
+    world.upstream.next(large(201));
+    world.pay("\"unread\"").await.is_fresh(201);
+    let mut waiting = Vec::new();
+    for (key, status) in [("\"success\"", 201), ("\"failure\"", 504)] {
+        world.upstream.next(large(status).held_by(&gate));
+        waiting.push(world.gateway.spawn_send(payment(key)));
+        world.upstream.until_runs(1 + waiting.len()).await;
+    }
+    let mut unread = Connection::to(world.gateway.address()).await;
+    unread.send(&payment("\"unread\"")).await.expect("sent");
+    patiently("an answer", unread.answer_head("POST")).await.expect("an answer");
+    gate.open();
+    for answer in waiting {
+        assert_eq!(answer.await.expect("the client lives").body.len(), ANSWER);
+    }
+    world.gateway.until_logged("an answer is passed on, and will not be stored").await;
+    drop(unread);
+    let retry = async |key| {
+        let admitted = async || Some(world.pay(key).await).filter(|answer| answer.status != 503);
+        until("room for a retry", admitted).await
+    };
+    let success = retry("\"success\"").await;
+    assert!(success.status == 409 && success.text().contains("answer-not-kept"), "{success:?}");
+    // Its body could have shown that the operation ran, so it was read and stored.
+    let failure = retry("\"failure\"").await;
+    assert_eq!((failure.status, failure.body.len()), (504, ANSWER));
+    assert_eq!(world.upstream.runs(), 3);
+}
+
 async fn limited_world(overload: &str) -> World {
     World::start(StoreKind::Redis, |upstream| {
         Policy::with(upstream)

@@ -171,7 +171,7 @@ fn check_says_in_a_few_lines_what_the_next_edition_would_change() {
         lines.partition::<Vec<_>, _>(|line| line.starts_with("note: "))
     };
     let (notes, rest) = check();
-    assert!(notes.len() < 20 && notes.iter().all(|note| note.len() < 500), "{notes:?}");
+    assert!(notes.len() <= 10 && notes.iter().all(|note| note.len() < 500), "{notes:?}");
     let waits = "note: edition 2 would set `in_flight = { wait = \"30s\" }` for `route[0]` in ";
     assert!(notes[0].starts_with(waits) && notes[0].contains(" and 999 more: "), "{notes:?}");
 
