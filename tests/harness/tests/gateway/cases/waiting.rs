@@ -26,24 +26,27 @@ impl Pair {
         let policy = Policy::with(&upstream).route(route);
         let first = Gateway::start(&store, &policy).await;
         let second = Gateway::start(&store, &policy).await;
-        // Each gateway has run a script to check its permissions.
-        store.cli(&["CONFIG", "RESETSTAT"]);
         Self { gateways: [first, second], upstream, store }
     }
 
     /// Waits until the second gateway has subscribed, and has read the record again.
-    async fn until_waiting(&self, callers: usize) {
-        // One script call for the first attempt, and two for each waiting retry.
+    async fn until_waiting(&self, callers: u64) {
+        // One call for the first attempt, and two for each waiting retry.
         let expected = 1 + 2 * callers;
-        wait::until("the callers to wait", async || (self.scripts_run() >= expected).then_some(()))
-            .await;
+        let are_waiting = async || (self.record_calls().await >= expected).then_some(());
+        wait::until("the callers to wait", are_waiting).await;
     }
 
-    fn scripts_run(&self) -> usize {
-        let statistics = self.store.cli(&["INFO", "commandstats"]);
-        let line = statistics.lines().find(|line| line.starts_with("cmdstat_evalsha:"));
-        let calls = line.and_then(|line| line.split(['=', ',']).nth(1));
-        calls.map_or(0, |calls| calls.parse().expect("a number"))
+    /// The store calls for records, of both gateways. Redis's own count varies, because calls share commands.
+    async fn record_calls(&self) -> u64 {
+        let name = "oncegate_store_command_duration_seconds_count";
+        let mut calls = 0;
+        for gateway in &self.gateways {
+            let metrics = gateway.metrics().await;
+            let of = |command| metrics.sum(name, &[("command", command)]);
+            calls += of("reserve") + of("peek") + of("finish");
+        }
+        calls
     }
 }
 
@@ -57,11 +60,10 @@ async fn waiting_retries_in_another_gateway_are_woken_without_polling() {
     let waiting: Vec<_> = (0..5).map(|_| pair.gateways[1].spawn_send(payment(KEY))).collect();
     pair.until_waiting(5).await;
 
-    // A mismatch does not wait. It reads the record a second time, because the record might be
-    // sealed with another key.
+    // A mismatch does not wait.
     pair.gateways[1].send(payment_of(KEY, "{\"amount\":1}")).await.is_mismatch();
-    let before = pair.scripts_run();
-    assert_eq!(before, 1 + 2 * 5 + 2, "waiting asks nothing");
+    let before = pair.record_calls().await;
+    assert_eq!(before, 1 + 2 * 5 + 1, "waiting asks nothing");
 
     gate.open();
     let first = first.await.expect("the client lives");
@@ -70,7 +72,7 @@ async fn waiting_retries_in_another_gateway_are_woken_without_polling() {
     }
     assert_eq!(pair.upstream.runs(), 1);
     // The completion, and one read for each retry.
-    assert_eq!(pair.scripts_run() - before, 1 + 5);
+    assert_eq!(pair.record_calls().await - before, 1 + 5);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
