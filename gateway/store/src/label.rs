@@ -35,11 +35,15 @@ impl std::fmt::Debug for Label {
 impl Label {
     /// The stored form without the owner.
     pub(crate) fn body(&self) -> Vec<u8> {
+        self.body_after(&[])
+    }
+
+    fn body_after(&self, prefix: &[u8]) -> Vec<u8> {
         if self.digests.is_empty() && self.secret.is_empty() {
             return Vec::new();
         }
         let len = u32::try_from(self.digests.len()).unwrap_or(u32::MAX).to_be_bytes();
-        [&len[..], &self.digests, &self.secret].concat()
+        [prefix, &len, &self.digests, &self.secret].concat()
     }
 
     /// The reverse of [`Label::body`].
@@ -52,8 +56,7 @@ impl Label {
 
     /// The stored form.
     pub(crate) fn encode(&self, owner: OwnerToken) -> Vec<u8> {
-        let body = self.body();
-        if body.is_empty() { body } else { [&owner.0[..], &body].concat() }
+        self.body_after(&owner.0)
     }
 }
 

@@ -47,6 +47,7 @@ mod acl;
 mod backoff;
 mod batch;
 mod breaker;
+mod call;
 mod channels;
 mod checks;
 mod cluster;
@@ -86,6 +87,7 @@ use tokio::sync::Mutex;
 pub use self::acl::{
     REDIS_CLUSTER_RIGHTS, REDIS_CONFIG_RIGHTS, REDIS_RIGHTS, REDIS_SENTINEL_RIGHTS,
 };
+use self::call::{Command, ScriptCall};
 pub use self::checks::REDIS_VERSION_MIN;
 pub use self::config::{RedisConfig, RedisOptions};
 use self::heartbeat::{HeartbeatShards, TAG_PREFIX};
@@ -200,13 +202,8 @@ impl RedisStore {
         event: E,
         args: ScriptArgs,
     ) -> Result<E::Verdict, Error> {
-        let name = self.keyspace.name(id);
-        let (script, number) = (E::script(self.scripts), self.number());
-        let command = self.command(script, &name, &args, &number);
-        drop(args);
-        let reply = self.router.run(&name, script, &command).await;
-        match reply.and_then(|reply| match_reply(&number, reply)) {
-            Ok((script_reply, mut connection)) => match E::read(&script_reply) {
+        match self.run(E::script(self.scripts), self.keyspace.name(id), args).await {
+            Ok((script_reply, connection)) => match E::read(&script_reply) {
                 Some(verdict) => {
                     // The caller will act on this verdict, so its write must survive a failover.
                     if event.needs_replication(&verdict) {
@@ -217,7 +214,7 @@ impl RedisStore {
                 None => verdict_for_corrupt::<E>(discard(&connection, &script_reply)),
             },
             Err(error) if error.kind() == ErrorKind::Refused => {
-                Box::pin(self.read_only_verdict(&name, event, error)).await
+                Box::pin(self.read_only_verdict(id, event, error)).await
             }
             Err(error) => verdict_for_corrupt::<E>(error),
         }
@@ -227,14 +224,14 @@ impl RedisStore {
     /// requests are still replayed.
     async fn read_only_verdict<E: FromReply>(
         &self,
-        name: &str,
+        id: &Identity,
         event: E,
         refused: Error,
     ) -> Result<E::Verdict, Error> {
         if !E::MAY_ONLY_READ {
             return Err(refused);
         }
-        let (now, stored, _) = match self.read_record(name).await {
+        let (now, stored, _) = match self.read_record(id).await {
             Ok(found) => found,
             Err(error) if error.kind() == ErrorKind::Corrupt => {
                 return verdict_for_corrupt::<E>(error);
@@ -258,13 +255,20 @@ impl RedisStore {
     /// Runs a script on the node that has the key `name`.
     async fn run(
         &self,
-        script: &Script,
-        name: &str,
-        args: &ScriptArgs,
+        script: &'static Script,
+        name: String,
+        args: ScriptArgs,
     ) -> Result<(ScriptReply, NodeConnection), Error> {
-        let number = self.number();
-        let command = self.command(script, name, args, &number);
-        match_reply(&number, self.router.run(name, script, &command).await?)
+        let time = self.clock.as_ref().map(|clock| clock.manual_now().map_or(0, |now| now.0));
+        let mut call = ScriptCall { script, name, args, number: self.number(), time };
+        let single = (!batch::is_batchable(self.scripts, &call)).then(|| call.command());
+        if single.is_some() {
+            // The command has a copy, and the answer may be large.
+            call.args = ScriptArgs::default();
+        }
+        let call = Arc::new(call);
+        let command = single.as_ref().map_or(Command::Batchable(&call), Command::Single);
+        match_reply(&call.number, self.router.run(&call.name, script, command).await?)
     }
 
     /// Takes the next call number.
@@ -272,24 +276,12 @@ impl RedisStore {
         self.next_call.fetch_add(1, Ordering::Relaxed).to_be_bytes()
     }
 
-    fn command(&self, script: &Script, name: &str, args: &ScriptArgs, number: &[u8; 8]) -> Cmd {
-        let size = 96 + 3 * name.len() + args.head.len() + args.answer.len();
-        let mut command = Cmd::with_capacity(10, size);
-        command.arg("EVALSHA").arg(script.get_hash()).arg(3).arg(name);
-        command.arg(Keyspace::marker(name)).arg(Keyspace::label(name));
-        command.arg(&args.head).arg(&args.answer).arg(number);
-        if let Some(clock) = &self.clock {
-            command.arg(clock.manual_now().map_or(0, |now| now.0));
-        }
-        command
-    }
-
     async fn read_record(
         &self,
-        name: &str,
+        id: &Identity,
     ) -> Result<(Timestamp, Option<StoredRecord>, NodeConnection), Error> {
         let (script_reply, connection) =
-            self.run(&self.scripts.peek, name, &ScriptArgs::default()).await?;
+            self.run(&self.scripts.peek, self.keyspace.name(id), ScriptArgs::default()).await?;
         match read_peek(&script_reply) {
             Some((now, stored)) => Ok((now, stored, connection)),
             None => Err(discard(&connection, &script_reply)),
@@ -299,9 +291,9 @@ impl RedisStore {
     /// Runs a script that says whether it has written.
     async fn write_if(
         &self,
-        script: &Script,
-        name: &str,
-        args: &ScriptArgs,
+        script: &'static Script,
+        name: String,
+        args: ScriptArgs,
     ) -> Result<(bool, NodeConnection), Error> {
         let (script_reply, connection) = self.run(script, name, args).await?;
         match script_reply.bytes() {
@@ -316,14 +308,15 @@ impl RedisStore {
         let ttl = (LEDGER_HOURS * 3600).to_string().into_bytes();
         let args = ScriptArgs { head: ledger::write(added).into_bytes(), answer: ttl };
         let (script_reply, _) =
-            self.run(&self.scripts.ledger, &self.keyspace.page(hour), &args).await?;
+            self.run(&self.scripts.ledger, self.keyspace.page(hour), args).await?;
         Ok(ledger::read(&String::from_utf8_lossy(script_reply.bytes())))
     }
 
     /// Runs a plain command on one key. The reply must be a string or nil.
     async fn run_command(&self, name: &str, command: &Cmd) -> Result<Option<Vec<u8>>, Error> {
         // The script is only used after `NOSCRIPT`, which a plain command never gets.
-        let (reply, _) = self.router.run(name, &self.scripts.peek, command).await?;
+        let (reply, _) =
+            self.router.run(name, &self.scripts.peek, Command::Single(command)).await?;
         redis::from_redis_value(reply).map_err(|error| classify(error.into()).error)
     }
 
@@ -406,7 +399,7 @@ impl Store for RedisStore {
     fn label<'a>(&'a self, id: &'a Identity, owner: OwnerToken) -> StoreFuture<'a, Option<Label>> {
         Box::pin(async move {
             let args = ScriptArgs { head: owner.0.to_vec(), answer: Vec::new() };
-            let (reply, _) = self.run(&self.scripts.label, &self.keyspace.name(id), &args).await?;
+            let (reply, _) = self.run(&self.scripts.label, self.keyspace.name(id), args).await?;
             Ok(Label::from_body(reply.bytes()))
         })
     }
@@ -421,8 +414,7 @@ impl Store for RedisStore {
         Box::pin(async move {
             let (name, args) =
                 (self.keyspace.name(id), ScriptArgs::erase(Erase { fence, status, digests }));
-            let (is_erased, mut connection) =
-                self.write_if(&self.scripts.erase, &name, &args).await?;
+            let (is_erased, connection) = self.write_if(&self.scripts.erase, name, args).await?;
             if is_erased {
                 connection.wait_for_replicas().await?;
             }
@@ -432,7 +424,7 @@ impl Store for RedisStore {
 
     fn peek<'a>(&'a self, id: &'a Identity) -> StoreFuture<'a, Option<Record>> {
         Box::pin(async move {
-            let (_, stored, _) = self.read_record(&self.keyspace.name(id)).await?;
+            let (_, stored, _) = self.read_record(id).await?;
             Ok(stored.map(StoredRecord::into_record))
         })
     }
@@ -507,7 +499,7 @@ impl Store for RedisStore {
     ) -> StoreFuture<'a, bool> {
         Box::pin(async move {
             let args = ScriptArgs::swap(expected.as_deref(), new, ttl);
-            Ok(self.write_if(&self.scripts.swap, &self.keyspace.metadata(name), &args).await?.0)
+            Ok(self.write_if(&self.scripts.swap, self.keyspace.metadata(name), args).await?.0)
         })
     }
 

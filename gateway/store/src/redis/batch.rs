@@ -11,14 +11,16 @@
 //! spreads keys over several servers.
 
 use std::io;
+use std::sync::Arc;
 
 use futures::StreamExt;
 use futures::future::try_join_all;
 use futures::stream::FuturesUnordered;
 use redis::aio::MultiplexedConnection;
-use redis::{Arg, Cmd, InfoDict, RedisResult, Value};
+use redis::{Cmd, InfoDict, RedisResult, Value};
 use tokio::sync::{mpsc, oneshot};
 
+use super::call::ScriptCall;
 use super::keyspace::Keyspace;
 use super::reply::classify;
 use super::scripts::Scripts;
@@ -33,18 +35,8 @@ const CALL_BYTES_MAX: usize = 16 << 10;
 /// How many keys must lead to one server. With two servers, all do so in one of 2^31 cases.
 const TRIAL_KEYS: u32 = 32;
 
-/// The words of a call's command: `EVALSHA`, the hash, the number of keys, the keys, the arguments.
-const HASH: usize = 1;
-/// A batch leaves out the names of marker and label, which would cost a replay a tenth more.
-const NAME: usize = 3;
-const ASKED: usize = 6;
-const PAYLOAD: usize = 7;
-const NUMBER: usize = 8;
-/// Only with a test's clock.
-const TIME: usize = 9;
-
-struct Call {
-    command: Cmd,
+struct Waiting {
+    call: Arc<ScriptCall>,
     /// Gets `None` if the caller must send the command alone.
     reply: oneshot::Sender<Option<RedisResult<Value>>>,
 }
@@ -52,9 +44,8 @@ struct Call {
 /// Collects the calls of one connection.
 #[derive(Debug)]
 pub(super) struct Batcher {
-    scripts: &'static Scripts,
     /// It has no limit, because every caller waits for its reply.
-    queue: mpsc::UnboundedSender<Call>,
+    queue: mpsc::UnboundedSender<Waiting>,
 }
 
 impl Batcher {
@@ -69,47 +60,30 @@ impl Batcher {
         let turns_max = if waits_for_replicas { usize::MAX } else { TURNS_MAX };
         let (queue, calls) = mpsc::unbounded_channel();
         runtime.spawn(collect(connection, scripts, turns_max, calls));
-        Self { scripts, queue }
+        Self { queue }
     }
 
-    /// The reply to `command`, or `None` if it must be sent alone.
-    pub(super) async fn send(&self, command: &Cmd) -> Option<RedisResult<Value>> {
-        let is_small = words(command).map(<[u8]>::len).sum::<usize>() <= CALL_BYTES_MAX;
-        if !is_small || !batched(self.scripts).iter().any(|hash| has_hash(command, hash)) {
-            return None;
-        }
+    /// The reply to `call`, or `None` if it must be sent alone.
+    pub(super) async fn send(&self, call: &Arc<ScriptCall>) -> Option<RedisResult<Value>> {
         let (reply, replied) = oneshot::channel();
-        self.queue.send(Call { command: command.clone(), reply }).ok()?;
+        self.queue.send(Waiting { call: Arc::clone(call), reply }).ok()?;
         // The runtime has ended, and may have sent the call before.
         let broken = || Some(Err(io::Error::from(io::ErrorKind::BrokenPipe).into()));
         replied.await.unwrap_or_else(|_| broken())
     }
 }
 
-/// The hashes of the scripts that every execution runs.
-fn batched(scripts: &Scripts) -> [&str; 2] {
-    [scripts.finish.get_hash(), scripts.reserve.get_hash()]
-}
-
-fn words(command: &Cmd) -> impl Iterator<Item = &[u8]> {
-    command
-        .args_iter()
-        .filter_map(|word| if let Arg::Simple(word) = word { Some(word) } else { None })
-}
-
-fn word(command: &Cmd, index: usize) -> &[u8] {
-    words(command).nth(index).unwrap_or_default()
-}
-
-fn has_hash(command: &Cmd, hash: &str) -> bool {
-    word(command, HASH) == hash.as_bytes()
+/// Whether a call is small, and of one of the two scripts that every execution runs.
+pub(super) fn is_batchable(scripts: &Scripts, call: &ScriptCall) -> bool {
+    (std::ptr::eq(call.script, &scripts.finish) || std::ptr::eq(call.script, &scripts.reserve))
+        && call.bytes() <= CALL_BYTES_MAX
 }
 
 async fn collect(
     connection: MultiplexedConnection,
     scripts: &'static Scripts,
     turns_max: usize,
-    mut queue: mpsc::UnboundedReceiver<Call>,
+    mut queue: mpsc::UnboundedReceiver<Waiting>,
 ) {
     let (mut waiting, mut turns) = (Vec::new(), FuturesUnordered::new());
     loop {
@@ -120,30 +94,29 @@ async fn collect(
             count = queue.recv_many(&mut waiting, room) => if count == 0 { return },
         }
         if waiting.len() == CALLS_MAX || !waiting.is_empty() && turns.len() < turns_max {
-            let [finish, reserve] = batched(scripts);
             let (finishes, reserves) = waiting
                 .drain(..)
-                .filter(|call| !call.reply.is_closed())
-                .partition(|call| has_hash(&call.command, finish));
+                .filter(|one| !one.reply.is_closed())
+                .partition(|one| std::ptr::eq(one.call.script, &scripts.finish));
             let connection = &connection;
             turns.push(async move {
                 // In this order, so that a retry finds the answer that has just come.
-                tokio::join!(biased; run(connection, finish, finishes), run(connection, reserve, reserves));
+                tokio::join!(biased; run(connection, finishes), run(connection, reserves));
             });
         }
     }
 }
 
 /// Runs calls of one script. Like a single command, it is not sent if all its callers leave first.
-async fn run(connection: &MultiplexedConnection, hash: &str, mut calls: Vec<Call>) {
-    let command = match &mut calls[..] {
+async fn run(connection: &MultiplexedConnection, mut calls: Vec<Waiting>) {
+    let command = match &calls[..] {
         [] => return,
-        [only] => std::mem::take(&mut only.command),
-        several => merged(hash, several),
+        [only] => only.call.command(),
+        several @ [first, .., last] => merged(several, &first.call, last.call.time),
     };
     let all_left = async {
-        for call in &mut calls {
-            call.reply.closed().await;
+        for one in &mut calls {
+            one.reply.closed().await;
         }
     };
     let mut connection = connection.clone();
@@ -159,8 +132,8 @@ async fn run(connection: &MultiplexedConnection, hash: &str, mut calls: Vec<Call
         result => vec![result; calls.len()],
     }
     .into_iter();
-    for call in calls {
-        drop(call.reply.send(replies.next()));
+    for one in calls {
+        drop(one.reply.send(replies.next()));
     }
 }
 
@@ -170,32 +143,35 @@ fn is_refused(result: &RedisResult<Value>) -> bool {
     error.is_some_and(|error| classify(error).error.certainty() == Certainty::NotApplied)
 }
 
-/// One command for all calls. See `scripts/calls.lua`.
-fn merged(hash: &str, calls: &[Call]) -> Cmd {
-    let all = |index| calls.iter().map(move |call| word(&call.command, index));
-    let bytes = calls.iter().flat_map(|call| words(&call.command)).map(<[u8]>::len).sum();
-    let mut command = Cmd::with_capacity(TIME + 2 * calls.len(), bytes);
-    command.arg("EVALSHA").arg(hash).arg(calls.len());
-    let asked = all(ASKED).collect::<Vec<_>>().concat();
-    for word in all(NAME).chain([&asked[..]]).chain(all(PAYLOAD)).chain(all(NUMBER).take(1)) {
-        command.arg(word);
+/// One command for all calls. See `scripts/calls.lua`. It leaves out the names of markers and labels, which
+/// would cost a replay a tenth more.
+fn merged(waiting: &[Waiting], first: &ScriptCall, time: Option<u64>) -> Cmd {
+    let calls = || waiting.iter().map(|one| &*one.call);
+    let bytes: usize = calls().map(ScriptCall::bytes).sum();
+    let mut command = Cmd::with_capacity(6 + 2 * waiting.len(), 96 + bytes);
+    command.arg("EVALSHA").arg(first.script.get_hash()).arg(waiting.len());
+    for call in calls() {
+        command.arg(&call.name);
     }
-    command.arg(calls.last().and_then(|call| words(&call.command).nth(TIME)));
+    command.arg(calls().map(|call| &call.args.head[..]).collect::<Vec<_>>().concat());
+    for call in calls() {
+        command.arg(&call.args.answer);
+    }
+    command.arg(&first.number).arg(time);
     command
 }
 
 /// The replies that the calls would get alone, as far as the batch has run. If the reply is not this
 /// batch's, no call gets one with its number.
-fn split(calls: &[Call], replies: Vec<Value>) -> Vec<RedisResult<Value>> {
+fn split(calls: &[Waiting], replies: Vec<Value>) -> Vec<RedisResult<Value>> {
     let mut replies = replies.into_iter();
-    let is_first =
-        |number: &[u8]| calls.first().is_some_and(|call| word(&call.command, NUMBER) == number);
+    let is_first = |number: &[u8]| calls.first().is_some_and(|first| first.call.number == number);
     if !matches!(replies.next(), Some(Value::BulkString(number)) if is_first(&number)) {
         return vec![Ok(Value::Nil); calls.len()];
     }
-    let reply = |call: &Call| {
+    let reply = |one: &Waiting| {
         let Value::BulkString(said) = replies.next()? else { return Some(Ok(Value::Nil)) };
-        let said = Value::BulkString([word(&call.command, NUMBER), &said].concat());
+        let said = Value::BulkString([&one.call.number[..], &said].concat());
         Some(Ok(match replies.next() {
             Some(Value::Nil) => said,
             Some(record) => Value::Array(vec![said, record]),
@@ -227,15 +203,17 @@ pub(super) async fn has_one_server(
 mod tests {
     use super::*;
     use crate::redis::reply::ScriptReply;
+    use crate::redis::scripts::SCRIPTS;
 
     const NUMBERS: [&[u8; 8]; 2] = [b"number-1", b"number-2"];
 
     /// For each of two calls, what its script has said. `None` if it gets an error.
     fn said(replies: &[&[u8]]) -> Vec<Option<Vec<u8>>> {
         let calls = NUMBERS.map(|number| {
-            let mut command = Cmd::new();
-            command.arg(&[""; NUMBER]).arg(number);
-            Call { command, reply: oneshot::channel().0 }
+            let (name, args) = Default::default();
+            let call =
+                ScriptCall { script: &SCRIPTS.reserve, name, args, number: *number, time: None };
+            Waiting { call: Arc::new(call), reply: oneshot::channel().0 }
         });
         let value = |bytes: &&[u8]| match bytes {
             [] => Value::Nil,

@@ -9,6 +9,7 @@ use std::collections::HashSet;
 use futures::future::try_join_all;
 use oncegate_core::{Identity, Record, hex, unhex};
 
+use super::call::Command;
 use super::reply::classify;
 use super::router::{NodeConnection, Router};
 use super::{RedisStore, match_reply};
@@ -61,8 +62,6 @@ impl ListCursor {
     }
 }
 
-type Names = Vec<(Identity, String)>;
-
 impl RedisStore {
     /// See [`Store::list`](crate::Store::list).
     pub(super) async fn list_records(
@@ -78,8 +77,8 @@ impl RedisStore {
         let mut records = Vec::new();
         // `SCAN` may return a name twice, and two nodes may return it during a migration.
         let mut known = HashSet::new();
-        let mut connections = self.router.all_primaries()?;
-        while let Some(connection) = connections.get_mut(position.server) {
+        let connections = self.router.all_primaries()?;
+        while let Some(connection) = connections.get(position.server) {
             if records.len() >= bounds.limit {
                 return Ok(Listing { records, next: Some(position.text()) });
             }
@@ -88,9 +87,9 @@ impl RedisStore {
                 ScanFilter::All => names,
                 ScanFilter::InFlight | ScanFilter::Unknown => self.keep_unsettled(names).await?,
             };
-            let names = self.sorted_after(position.after, names);
-            for names in names.chunks(bounds.limit.min(READ_STEP)) {
-                for (id, record) in self.read(names, filter).await? {
+            let ids = self.sorted_after(position.after, &names);
+            for ids in ids.chunks(bounds.limit.min(READ_STEP)) {
+                for (id, record) in self.read(ids, filter).await? {
                     if known.insert(id) {
                         records.push((id, record));
                     }
@@ -111,7 +110,7 @@ impl RedisStore {
     /// One `SCAN` step: the next cursor, and the names of records.
     async fn scan_names(
         &self,
-        connection: &mut NodeConnection,
+        connection: &NodeConnection,
         cursor: u64,
     ) -> Result<(u64, Vec<String>), Error> {
         let mut command = redis::cmd("SCAN");
@@ -123,13 +122,12 @@ impl RedisStore {
         Ok((next, names))
     }
 
-    /// Sorts the names by identity, and keeps those after `after`.
-    fn sorted_after(&self, after: Option<Identity>, names: Vec<String>) -> Names {
-        let identified = |name: String| Some((self.keyspace.identity(name.as_bytes())?, name));
-        let names = names.into_iter().filter_map(identified);
-        let mut names: Names = names.filter(|(id, _)| Some(*id) > after).collect();
-        names.sort_unstable();
-        names
+    /// The identities of these names that come after `after`, sorted.
+    fn sorted_after(&self, after: Option<Identity>, names: &[String]) -> Vec<Identity> {
+        let ids = names.iter().filter_map(|name| self.keyspace.identity(name.as_bytes()));
+        let mut ids: Vec<_> = ids.filter(|id| Some(*id) > after).collect();
+        ids.sort_unstable();
+        ids
     }
 
     /// Keeps the names of records that may be running or unknown.
@@ -155,7 +153,7 @@ impl RedisStore {
         }
         command.arg("").arg("").arg(&number);
         let (script_reply, connection) =
-            match_reply(&number, self.router.run(first, script, &command).await?)?;
+            match_reply(&number, self.router.run(first, script, Command::Single(&command)).await?)?;
         match script_reply.bytes().len() == names.len() {
             true => Ok(script_reply.bytes().iter().map(|flags| *flags != b'0').collect()),
             false => {
@@ -166,27 +164,27 @@ impl RedisStore {
         }
     }
 
-    /// Reads the records that match the filter, in the order of `names`.
+    /// Reads the records that match the filter, in the order of `ids`.
     async fn read(
         &self,
-        names: &[(Identity, String)],
+        ids: &[Identity],
         filter: ScanFilter,
     ) -> Result<Vec<(Identity, Record)>, Error> {
         let mut reads = Vec::new();
-        for (_, name) in names {
-            reads.push(self.read_if_matching(name, filter));
+        for id in ids {
+            reads.push(self.read_if_matching(id, filter));
         }
         let found = try_join_all(reads).await?;
-        let found = names.iter().zip(found);
-        Ok(found.filter_map(|((id, _), record)| Some((*id, record?))).collect())
+        let found = ids.iter().zip(found);
+        Ok(found.filter_map(|(id, record)| Some((*id, record?))).collect())
     }
 
     async fn read_if_matching(
         &self,
-        name: &str,
+        id: &Identity,
         filter: ScanFilter,
     ) -> Result<Option<Record>, Error> {
-        match self.read_record(name).await {
+        match self.read_record(id).await {
             Ok((now, stored, _)) => Ok(stored
                 .map(StoredRecord::into_record)
                 .filter(|record| filter.admits(record, now))),

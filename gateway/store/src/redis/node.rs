@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use futures::FutureExt;
 use futures::future::{select_all, try_join_all};
 use redis::aio::MultiplexedConnection;
-use redis::{Cmd, Pipeline, RedisResult, Value};
+use redis::{Pipeline, RedisResult, Value};
 use tokio::runtime::{Handle, Id};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
@@ -27,6 +27,7 @@ use tokio::time::{Timeout, timeout_at};
 use super::backoff::Backoff;
 use super::batch::{Batcher, has_one_server};
 use super::breaker::{Admission, Breaker};
+use super::call::Command;
 use super::checks::{ServerConfig, check};
 use super::connect::{Driver, chain, connect};
 use super::discovery::PrimaryLocator;
@@ -98,7 +99,6 @@ impl ConnectionSet {
 /// The connection that one call uses.
 #[derive(Clone, Debug)]
 pub(super) struct ConnectionHandle {
-    connection: MultiplexedConnection,
     /// The index of the connection in `set`.
     index: usize,
     set: Arc<ConnectionSet>,
@@ -180,13 +180,7 @@ impl Node {
         let set = self.connection_set()?;
         let admission = self.breaker.admit(now, self.server.timeout);
         let index = set.index_for_runtime();
-        Ok(ConnectionHandle {
-            connection: set.connections[index].connection.clone(),
-            index,
-            set,
-            admission: admission.map_err(breaker_open)?,
-            since: now,
-        })
+        Ok(ConnectionHandle { index, set, admission: admission.map_err(breaker_open)?, since: now })
     }
 
     /// The server that this node is connected to now.
@@ -217,15 +211,15 @@ impl Node {
     /// Sends one command and waits for its reply.
     pub(super) async fn send(
         &self,
-        handle: &mut ConnectionHandle,
-        command: &Cmd,
+        handle: &ConnectionHandle,
+        command: Command<'_>,
         deadline: Deadline,
     ) -> Result<Value, CallFailure> {
-        let mut snapshot = SendSnapshot::from(&*handle);
+        let mut snapshot = SendSnapshot::from(handle);
         // A server whose writes hang still answers the reads that gateways make in the background.
         snapshot.shows_health = snapshot.admission == Admission::HalfOpen
             || self.breaker.is_healthy()
-            || !super::scripts::is_read(command);
+            || !matches!(command, Command::Single(command) if super::scripts::is_read(command));
         let answer = deadline.limit(handle.send(command)).await;
         self.handle_result(snapshot, deadline, answer)
     }
@@ -233,16 +227,16 @@ impl Node {
     /// Sends one command with `ASKING`, to a node that is importing its slot.
     pub(super) async fn send_asking(
         &self,
-        handle: &mut ConnectionHandle,
-        command: &Cmd,
+        handle: &ConnectionHandle,
+        command: Command<'_>,
         deadline: Deadline,
     ) -> Result<Value, CallFailure> {
-        let snapshot = SendSnapshot::from(&*handle);
+        let snapshot = SendSnapshot::from(handle);
         // Use one pipeline: `ASKING` applies only to the next command on the connection.
         let mut both = Pipeline::with_capacity(2);
-        both.cmd("ASKING").add_command(command.clone());
+        both.cmd("ASKING").add_command(command.alone().into_owned());
         let answer = async {
-            let mut answers = handle.connection.send_packed_commands(&both, 1, 1).await?;
+            let mut answers = handle.multiplexed().send_packed_commands(&both, 1, 1).await?;
             Ok(answers.pop().unwrap_or(Value::Nil))
         };
         self.handle_result(snapshot, deadline, deadline.limit(answer).await)
@@ -251,39 +245,35 @@ impl Node {
     /// Loads a script after `NOSCRIPT`.
     pub(super) async fn load(
         &self,
-        handle: &mut ConnectionHandle,
+        handle: &ConnectionHandle,
         script: &redis::Script,
         deadline: Deadline,
     ) -> Result<(), CallFailure> {
-        let snapshot = SendSnapshot::from(&*handle);
-        let load = script.load_async(&mut handle.connection).map(|done| done.map(|_| Value::Nil));
+        let snapshot = SendSnapshot::from(handle);
+        let mut connection = handle.multiplexed();
+        let load = script.load_async(&mut connection).map(|done| done.map(|_| Value::Nil));
         self.handle_result(snapshot, deadline, deadline.limit(load).await).map(|_| ())
     }
 
     /// Waits until enough replicas have all earlier writes of this connection. Every error is maybe
     /// applied, because the write has happened.
-    pub(super) async fn wait_for_replicas(
-        &self,
-        handle: &mut ConnectionHandle,
-    ) -> Result<(), Error> {
+    pub(super) async fn wait_for_replicas(&self, handle: &ConnectionHandle) -> Result<(), Error> {
         match self.server.requirements.wait_replicas {
             0 => Ok(()),
             wanted => Box::pin(self.wait_for_count(wanted, handle)).await,
         }
     }
 
-    async fn wait_for_count(
-        &self,
-        wanted: usize,
-        handle: &mut ConnectionHandle,
-    ) -> Result<(), Error> {
-        let (deadline, set) = (self.deadline(Instant::now()), Arc::clone(&handle.set));
-        let wait_batcher = &set.connections[handle.index].wait_batcher;
+    async fn wait_for_count(&self, wanted: usize, handle: &ConnectionHandle) -> Result<(), Error> {
+        let (deadline, wait_batcher) =
+            (self.deadline(Instant::now()), &handle.connection().wait_batcher);
         let wait = async || {
             let mut command = redis::cmd("WAIT");
             command.arg(wanted).arg(self.server.wait_timeout.as_millis() as u64);
-            let reply =
-                self.send(handle, &command, deadline).await.map_err(CallFailure::into_error)?;
+            let reply = self
+                .send(handle, Command::Single(&command), deadline)
+                .await
+                .map_err(CallFailure::into_error)?;
             redis::from_redis_value::<u64>(reply).map_err(|error| {
                 Error::unavailable("Redis answered WAIT with no number").because(error)
             })
@@ -299,7 +289,8 @@ impl Node {
         let message = format!(
             "{acknowledged} of the {wanted} replicas of {} that store.wait_replicas asks for had \
              the write within {:?}",
-            set.address, self.server.wait_timeout
+            handle.address(),
+            self.server.wait_timeout
         );
         Err(Error::new(ErrorKind::NotReplicated, Certainty::MaybeApplied, message))
     }
@@ -307,7 +298,7 @@ impl Node {
     /// Classifies the result of a command, and updates the breaker and the connection's state.
     fn handle_result(
         &self,
-        snapshot: SendSnapshot,
+        snapshot: SendSnapshot<'_>,
         deadline: Deadline,
         answer: Result<RedisResult<Value>, Elapsed>,
     ) -> Result<Value, CallFailure> {
@@ -404,13 +395,22 @@ impl Node {
 }
 
 impl ConnectionHandle {
-    async fn send(&mut self, command: &Cmd) -> RedisResult<Value> {
-        if let Some(batcher) = &self.set.connections[self.index].batcher
-            && let Some(reply) = batcher.send(command).await
+    async fn send(&self, command: Command<'_>) -> RedisResult<Value> {
+        if let (Some(batcher), Command::Batchable(call)) = (&self.connection().batcher, command)
+            && let Some(reply) = batcher.send(call).await
         {
             return reply;
         }
-        self.connection.send_packed_command(command).await
+        // Boxed, because every future above this one would be a kilobyte larger.
+        Box::pin(async { self.multiplexed().send_packed_command(&command.alone()).await }).await
+    }
+
+    fn connection(&self) -> &Connection {
+        &self.set.connections[self.index]
+    }
+
+    fn multiplexed(&self) -> MultiplexedConnection {
+        self.connection().connection.clone()
     }
 
     pub(super) fn number(&self) -> u64 {
@@ -452,19 +452,19 @@ impl Deadline {
 }
 
 /// The state of a connection when a command is sent.
-struct SendSnapshot {
+struct SendSnapshot<'a> {
     began: Instant,
     number: u64,
     admission: Admission,
-    read_counter: ReadCounter,
+    read_counter: &'a ReadCounter,
     reads_before: u64,
     /// Whether a reply closes the circuit breaker.
     shows_health: bool,
 }
 
-impl SendSnapshot {
-    fn from(handle: &ConnectionHandle) -> Self {
-        let read_counter = handle.set.connections[handle.index].read_counter.clone();
+impl<'a> SendSnapshot<'a> {
+    fn from(handle: &'a ConnectionHandle) -> Self {
+        let read_counter = &handle.connection().read_counter;
         Self {
             shows_health: true,
             began: Instant::now(),

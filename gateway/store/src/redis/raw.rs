@@ -9,6 +9,7 @@ use futures::future::try_join_all;
 use oncegate_core::{Identity, StateName, Timestamp};
 use redis::Script;
 
+use super::call::Command;
 use super::keyspace::Keyspace;
 use super::reply::{ScriptReply, classify};
 use super::router::{NodeConnection, Router};
@@ -56,7 +57,7 @@ impl RedisStore {
         command.arg(script.get_hash()).arg(names.len()).arg(names);
         command.arg(arguments[0]).arg(arguments[1]).arg(&number);
         let first = names.first().map_or("", String::as_str);
-        match_reply(&number, self.router.run(first, script, &command).await?)
+        match_reply(&number, self.router.run(first, script, Command::Single(&command)).await?)
     }
 
     async fn export_some(
@@ -132,7 +133,7 @@ impl RedisStore {
         Ok(found.concat())
     }
 
-    async fn scan_node(&self, mut node: NodeConnection) -> Result<Vec<Identity>, Error> {
+    async fn scan_node(&self, node: NodeConnection) -> Result<Vec<Identity>, Error> {
         let (mut found, mut cursor) = (Vec::new(), 0);
         loop {
             let mut command = redis::cmd("SCAN");

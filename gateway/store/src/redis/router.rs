@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use redis::{Cmd, Script, Value};
 
+use super::call::Command;
 use super::cluster::Cluster;
 use super::discovery::PrimaryLocator;
 use super::node::{ConnectionHandle, Deadline, Node, Primary};
@@ -62,11 +63,11 @@ impl Router {
         &self,
         name: &str,
         script: &Script,
-        command: &Cmd,
+        command: Command<'_>,
     ) -> Result<(Value, NodeConnection), Error> {
-        let mut connection = self.connection(name)?;
+        let connection = self.connection(name)?;
         let deadline = connection.node.deadline(connection.handle.since);
-        match connection.node.send(&mut connection.handle, command, deadline).await {
+        match connection.node.send(&connection.handle, command, deadline).await {
             Ok(reply) => Ok((reply, connection)),
             Err(failed) => {
                 Box::pin(self.recover(Call { name, script, command, deadline }, connection, failed))
@@ -79,7 +80,7 @@ impl Router {
     async fn recover(
         &self,
         call: Call<'_>,
-        mut connection: NodeConnection,
+        connection: NodeConnection,
         failed: CallFailure,
     ) -> Result<(Value, NodeConnection), Error> {
         match (connection.retry_if_no_script(failed, &call).await, self) {
@@ -150,7 +151,7 @@ impl Router {
 struct Call<'a> {
     name: &'a str,
     script: &'a Script,
-    command: &'a Cmd,
+    command: Command<'a>,
     deadline: Deadline,
 }
 
@@ -241,7 +242,7 @@ impl NodeConnection {
         }
     }
 
-    async fn run(&mut self, call: &Call<'_>) -> Result<Value, CallFailure> {
+    async fn run(&self, call: &Call<'_>) -> Result<Value, CallFailure> {
         match self.send_by(call.command, call.deadline).await {
             Err(failed) => self.retry_if_no_script(failed, call).await,
             done => done,
@@ -250,33 +251,37 @@ impl NodeConnection {
 
     /// After `NOSCRIPT`, loads the script and sends the call again.
     async fn retry_if_no_script(
-        &mut self,
+        &self,
         failed: CallFailure,
         call: &Call<'_>,
     ) -> Result<Value, CallFailure> {
         if !failed.no_script {
             return Err(failed);
         }
-        self.node.load(&mut self.handle, call.script, call.deadline).await?;
+        self.node.load(&self.handle, call.script, call.deadline).await?;
         self.send_by(call.command, call.deadline).await
     }
 
-    async fn send_by(&mut self, command: &Cmd, deadline: Deadline) -> Result<Value, CallFailure> {
+    async fn send_by(
+        &self,
+        command: Command<'_>,
+        deadline: Deadline,
+    ) -> Result<Value, CallFailure> {
         match self.asking {
-            true => Box::pin(self.node.send_asking(&mut self.handle, command, deadline)).await,
-            false => self.node.send(&mut self.handle, command, deadline).await,
+            true => Box::pin(self.node.send_asking(&self.handle, command, deadline)).await,
+            false => self.node.send(&self.handle, command, deadline).await,
         }
     }
 
     /// Sends a command without a key, such as `SCAN`.
-    pub(super) async fn send(&mut self, command: &Cmd) -> Result<Value, Error> {
+    pub(super) async fn send(&self, command: &Cmd) -> Result<Value, Error> {
         let deadline = self.node.deadline(Instant::now());
-        self.send_by(command, deadline).await.map_err(CallFailure::into_error)
+        self.send_by(Command::Single(command), deadline).await.map_err(CallFailure::into_error)
     }
 
     /// See [`Node::wait_for_replicas`].
-    pub(super) async fn wait_for_replicas(&mut self) -> Result<(), Error> {
-        self.node.wait_for_replicas(&mut self.handle).await
+    pub(super) async fn wait_for_replicas(&self) -> Result<(), Error> {
+        self.node.wait_for_replicas(&self.handle).await
     }
 
     /// Drops the node's connections, so that it reconnects.
