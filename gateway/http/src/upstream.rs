@@ -270,7 +270,6 @@ impl Endpoints {
                 let why = "it has no endpoint".to_owned();
                 return Err(CallError::NeverSent(Unreachable::NoConnection, why));
             };
-            tried.push(index);
             let endpoint = &self.list[index];
             let outcome = attempt(endpoint, &outgoing, in_flight).await;
             match &outcome {
@@ -278,7 +277,10 @@ impl Endpoints {
                 Err(error) => endpoint.metrics.count_failure(error),
             }
             match outcome {
-                Err(CallError::NeverSent(..)) if tried.len() < tries && outgoing.can_be_sent() => {
+                Err(CallError::NeverSent(..))
+                    if tried.len() + 1 < tries && outgoing.can_be_sent() =>
+                {
+                    tried.push(index);
                     let rounds = tried.len() / self.list.len();
                     if tried.len() % self.list.len() == 0 {
                         tokio::time::sleep(RETRY_BACKOFF[rounds.min(RETRY_BACKOFF.len()) - 1])

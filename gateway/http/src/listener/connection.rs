@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use bytes::{Bytes, BytesMut};
+use futures::FutureExt;
 use http::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -229,8 +230,7 @@ impl Server {
         let (head, header) = (self.limits.head, self.limits.header);
         let io = TokioIo::new(StrictStream::new(stream, head, header, Arc::clone(&client.state)));
         let service = service_fn(|request: Request<Incoming>| {
-            let client = Arc::clone(client);
-            async move { Ok::<_, Infallible>(client.handle(request.map(Body::new)).await) }
+            client.handle(request.map(Body::new)).map(Ok::<_, Infallible>)
         });
         let connection = self.http1_builder().serve_connection(io, service).with_upgrades();
         self.drive(connection, http1::UpgradeableConnection::graceful_shutdown, client, park_after)

@@ -42,19 +42,20 @@ impl BodyProgress {
 }
 
 /// Tracks the request's body if the client waits for `100 Continue`.
-pub(super) async fn observe(request: Request<Body>) -> (Request<Body>, BodyProgress) {
+pub(super) async fn observe(request: &mut Request<Body>) -> BodyProgress {
     if !request.headers().contains_key(header::EXPECT) || request.body().is_end_stream() {
-        return (request, BodyProgress::UNTRACKED);
+        return BodyProgress::UNTRACKED;
     }
     let is_finished = Arc::new(AtomicBool::new(false));
     let progress = BodyProgress(Some(Arc::clone(&is_finished)));
-    let (head, body) = request.into_parts();
+    let body = std::mem::take(request.body_mut());
     let mut body = ObservedBody { body, first: None, is_finished };
-    if needs_immediate_continue(&head.headers) {
+    if needs_immediate_continue(request.headers()) {
         // hyper sends no `100 Continue` once it has a response, so poll the body before that.
-        body.first = timeout(LINGER_IDLE_MAX, body.frame()).await.ok().flatten();
+        body.first = Box::pin(timeout(LINGER_IDLE_MAX, body.frame())).await.ok().flatten();
     }
-    (Request::from_parts(head, Body::new(body)), progress)
+    *request.body_mut() = Body::new(body);
+    progress
 }
 
 struct ObservedBody {

@@ -92,6 +92,8 @@ impl Server {
         let ClientConnection { protocol, state, .. } = client;
         let mut connection = pin!(connection);
         let mut idle = pin!(sleep(idle_after));
+        // Each poll locks the token, and all threads share that of the server.
+        let stop = self.stop.child_token();
         let is_http2 = *protocol == ClientProtocol::Http2;
         let (mut stopping, mut closing) = (false, false);
         loop {
@@ -102,7 +104,7 @@ impl Server {
                 () = state.close_requested.notified(), if is_http2 && !closing => {
                     Event::CloseRequested
                 }
-                () = self.stop.cancelled(), if !stopping => Event::Shutdown,
+                () = stop.cancelled(), if !stopping => Event::Shutdown,
                 () = idle_timer(state, idle.as_mut()) => Event::IdleTimer,
             };
             match event {

@@ -47,9 +47,9 @@ impl ClientConnection {
         if version == Version::HTTP_11 {
             request.extensions_mut().insert(self.state.interims.begin(number));
         }
-        let (request, body) = match self.protocol {
-            ClientProtocol::Http1 => expect_continue::observe(request).await,
-            ClientProtocol::Http2 => (request, BodyProgress::UNTRACKED),
+        let body = match self.protocol {
+            ClientProtocol::Http1 => expect_continue::observe(&mut request).await,
+            ClientProtocol::Http2 => BodyProgress::UNTRACKED,
         };
         let mut reset_guard = ResetGuard(Some(self));
         self.state.set_response_pending(true);
