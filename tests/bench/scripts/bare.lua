@@ -1,16 +1,19 @@
 -- The Redis commands of a first execution and nothing else, for a batch of records: nothing is parsed,
--- compared or computed. ARGV[1] is `reserve` or `finish`, ARGV[2] the record, ARGV[3] the label.
-local call, is_reserve, record, label = redis.call, ARGV[1] == 'reserve', ARGV[2], ARGV[3]
+-- compared, computed or returned. ARGV has each key's record, ready to be stored. A reservation's batch then
+-- has each key's label.
+local call, names, values = redis.call, KEYS, ARGV
+local count, labels = #names, {}
 call('TIME')
-for _, name in ipairs(KEYS) do
+for n = 1, count do
+  local name, label = names[n], values[count + n]
   call('GET', name)
-  if is_reserve then
+  if label then
     call('GET', name .. 'x')
     call('SET', name .. 'l', label, 'PXAT', '4102444800000')
   else
-    call('DEL', name .. 'l')
+    labels[n] = name .. 'l'
     call('PUBLISH', name, '')
   end
-  call('SET', name, record, 'PXAT', '4102444800000')
+  call('SET', name, values[n], 'PXAT', '4102444800000')
 end
-return 1
+return labels[1] and call('DEL', unpack(labels))

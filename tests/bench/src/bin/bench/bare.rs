@@ -12,9 +12,14 @@ const TOGETHER: usize = 10;
 const BATCHES: usize = 1_000;
 
 /// The sizes in P16: a running record, its label, and the answer with its headers.
-const RECORD: &[u8] = &[b'r'; 87];
-const LABEL: &[u8] = &[b'l'; 58];
-const ANSWER: &[u8] = &[b'a'; 400];
+const RECORD: usize = 87;
+const LABEL: usize = 58;
+const ANSWER: usize = 400;
+
+/// The value of key number `n`. Lua keeps one copy of equal strings, which real records never are.
+fn value(n: usize, bytes: usize) -> String {
+    format!("{n:bytes$}")
+}
 
 pub(crate) fn commands(trial: &Trial<'_>) -> Result<Vec<Finding>> {
     let server = syncing("everysec");
@@ -23,37 +28,25 @@ pub(crate) fn commands(trial: &Trial<'_>) -> Result<Vec<Finding>> {
     let reserve = load(include_str!("../../../scripts/reserve.lua"));
     let complete = load(include_str!("../../../scripts/complete.lua"));
     let of_gateway = |first: usize| {
-        let names: Vec<_> =
-            (first..first + TOGETHER).map(|n| format!("oncegate:{{{n:064}}}")).collect();
-        [("reserve", RECORD.to_vec()), ("finish", [RECORD, ANSWER].concat())].map(
-            |(step, record)| {
-                let mut calls = redis::pipe();
-                calls
-                    .cmd("EVALSHA")
-                    .arg(&bare)
-                    .arg(TOGETHER)
-                    .arg(&names)
-                    .arg(step)
-                    .arg(record)
-                    .arg(LABEL);
-                calls
-            },
-        )
+        let keys = first..first + TOGETHER;
+        let names: Vec<_> = keys.clone().map(|n| format!("oncegate:{{{n:064}}}")).collect();
+        [&[RECORD, LABEL][..], &[RECORD + ANSWER]].map(|sizes| {
+            let mut batch = redis::pipe();
+            batch.cmd("EVALSHA").arg(&bare).arg(TOGETHER).arg(&names);
+            for bytes in sizes {
+                batch.arg(keys.clone().map(|n| value(n, *bytes)).collect::<Vec<_>>());
+            }
+            batch
+        })
     };
     let of_floor = |first: usize| {
         let [mut reserves, mut completes] = [redis::pipe(), redis::pipe()];
-        for name in (first..first + TOGETHER).map(|n| format!("floor:{n:026}")) {
-            let (digest, owner) = (&RECORD[..32], &RECORD[..16]);
-            reserves
-                .cmd("EVALSHA")
-                .arg(&reserve)
-                .arg(1)
-                .arg(&name)
-                .arg(digest)
-                .arg(owner)
-                .arg(30_000);
-            completes.cmd("EVALSHA").arg(&complete).arg(1).arg(&name).arg(digest).arg(owner);
-            completes.arg(ANSWER).arg(3_600_000);
+        // Under the load of P16, its digest and its answer are the same for every key.
+        let (digest, answer) = (value(0, 32), value(0, ANSWER));
+        for n in first..first + TOGETHER {
+            let call = (1, format!("floor:{n:026}"), &digest, value(n, 16));
+            reserves.cmd("EVALSHA").arg(&reserve).arg(&call).arg(30_000);
+            completes.cmd("EVALSHA").arg(&complete).arg(&call).arg(&answer).arg(3_600_000);
         }
         [reserves, completes]
     };

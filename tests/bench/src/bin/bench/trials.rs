@@ -18,10 +18,11 @@ pub(crate) struct Trial<'a> {
 
 type Run = fn(&Trial<'_>) -> Result<Vec<Finding>>;
 
-/// Targets and how they are tried, the quick ones first. F12, F16 and C1 are no targets, and are only tried
+/// Targets and how they are tried, the quick ones first. F6, F12, F16 and C1 are no targets, and are only tried
 /// when they are asked for.
 pub(crate) const TRIALS: &[(&str, Run)] = &[
     ("P6", wire::commands),
+    ("F6", wire::safety_commands),
     ("P10", start::first_answer),
     ("P13", streams::first_event),
     ("P14", streams::cpu_for_events),

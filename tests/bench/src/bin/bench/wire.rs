@@ -14,7 +14,9 @@ use crate::series::{FIRST, PASS, REPLAY, Series, run_load};
 use crate::trials::Trial;
 
 const REQUESTS: u64 = 1000;
-const QUIET: Duration = Duration::from_secs(3);
+/// The rarest background commands come once in this time.
+const QUIET: Duration = Duration::from_secs(10);
+const IDLE_LIMIT: Limit = Limit::AtMost(1.0);
 /// The argument of the command that marks the end of the count.
 const END: &str = "nothing more is counted";
 
@@ -27,12 +29,25 @@ pub(crate) fn commands(trial: &Trial<'_>) -> Result<Vec<Finding>> {
         let says = format!("Redis commands, {}", load.name);
         findings.push(Finding::new("P6", says, Limit::AtMost(most), Spread::of(vec![commands])));
     }
+    let says = "Redis commands a second while nobody asks".to_owned();
+    findings.push(Finding::new("P6", says, IDLE_LIMIT, while_idle(&field, |_| true)?));
+    Ok(findings)
+}
+
+/// The unavoidable part of an idle gateway's commands: the heartbeat that detects lost records, and the
+/// read of the mark of a move.
+pub(crate) fn safety_commands(trial: &Trial<'_>) -> Result<Vec<Finding>> {
+    let field = Contenders::start(&[Series(Contender::Gateway, FIRST)], trial.scratch)?;
+    let is_for_safety = |line: &str| line.contains(":{sign-") || line.contains(":{memo-move-");
+    let says = "heartbeats and reads of the mark of a move, a second".to_owned();
+    Ok(vec![Finding::new("F6", says, IDLE_LIMIT, while_idle(&field, is_for_safety)?)])
+}
+
+/// The commands a second without requests, of those that `counts` accepts.
+fn while_idle(field: &Contenders, counts: fn(&str) -> bool) -> Result<Spread> {
     let wire = Monitor::tap(field.store(Contender::Gateway))?;
     sleep(QUIET);
-    let commands = wire.count()? as f64 / QUIET.as_secs_f64();
-    let says = "Redis commands a second while nobody asks".to_owned();
-    findings.push(Finding::new("P6", says, Limit::AtMost(1.0), Spread::of(vec![commands])));
-    Ok(findings)
+    Ok(Spread::of(vec![wire.count(counts)? as f64 / QUIET.as_secs_f64()]))
 }
 
 /// The commands for one request of a warmed-up contender. `round` must be an unused round number.
@@ -42,7 +57,7 @@ pub(crate) fn for_one_request(field: &Contenders, series: &Series, round: usize)
     let report = run_load(field, *contender, load, REQUESTS, round)?;
     let bad = report.bad([200, load.also_expected]);
     ensure!(bad * 100 < REQUESTS, "{}: {:?}", load.name, report.statuses);
-    let commands = wire.count()? as f64 / report.done as f64;
+    let commands = wire.count(|_| true)? as f64 / report.done as f64;
     // Round off the periodic health checks of the store, which do not belong to a request.
     Ok((commands * 50.0).round() / 50.0)
 }
@@ -59,8 +74,8 @@ impl Monitor {
         Ok(wire)
     }
 
-    /// The number of commands that clients sent since `MONITOR` began.
-    fn count(mut self) -> Result<u64> {
+    /// The number of commands that clients sent since `MONITOR` began, of those that `counts` accepts.
+    fn count(mut self, counts: fn(&str) -> bool) -> Result<u64> {
         let mut other = TcpStream::connect(self.0.get_ref().peer_addr()?)?;
         write!(other, "ECHO \"{END}\"\r\n")?;
         let mut count = 0;
@@ -72,7 +87,7 @@ impl Monitor {
             // `+TIME [DATABASE CLIENT] "COMMAND" …`; what a script calls has the client `lua`.
             let (_, client) = line.split_once(" [").context("a command of MONITOR")?;
             let client = client.split(']').next().unwrap_or_default();
-            count += u64::from(!client.ends_with(" lua"));
+            count += u64::from(!client.ends_with(" lua") && counts(&line));
         }
     }
 
