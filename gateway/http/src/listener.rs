@@ -111,3 +111,39 @@ pub async fn serve(tcp: TcpListener, server: Server) {
         connections.wait().await;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use axum::body::Body;
+    use http::{Request, Response};
+    use tokio_util::sync::CancellationToken;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn an_idle_http2_connection_is_closed_at_shutdown() {
+        let tcp = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let stream = TcpStream::connect(tcp.local_addr().expect("an address"));
+        let stop = CancellationToken::new();
+        let server = Server {
+            answer: router_handler(Router::new()),
+            runtimes: vec![Handle::current()],
+            limits: Limits { h2c: true, ..Limits::for_demo() },
+            tls: None,
+            counts: ConnectionMetrics::default(),
+            refuse: Box::new(|_| Response::new(Body::empty())),
+            closing: CancellationToken::new(),
+            stop: stop.clone(),
+        };
+        let serving = tokio::spawn(serve(tcp, server));
+        let (mut client, connection) =
+            h2::client::handshake(stream.await.expect("connected")).await.expect("HTTP/2");
+        tokio::spawn(connection);
+        let request = Request::get("http://localhost/").body(()).expect("a request");
+        client.send_request(request, true).expect("sent").0.await.expect("a response");
+
+        stop.cancel();
+        let ended = tokio::time::timeout(Limits::for_demo().idle / 3, serving).await;
+        ended.expect("it ends long before the idle timeout").expect("no panic");
+    }
+}

@@ -433,6 +433,26 @@ mod tests {
         assert!(read.ends_with(b"a charge"));
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn a_request_that_was_never_sent_gets_exactly_its_tries() {
+        let wanted = Quick { upstream: "http://10.0.0.1".to_owned(), ..Quick::default() };
+        let loaded = quick(&wanted, &Environment::default()).expect("a policy");
+        let (parts, ()) = Request::post("/pay").body(()).expect("a request").into_parts();
+        for tries in [1, 3] {
+            let (dialed, dials) = std::sync::mpsc::channel();
+            let client = UpstreamClient::with_dial(Arc::new(move || {
+                dialed.send(()).expect("the test counts");
+                Err(std::io::ErrorKind::ConnectionRefused.into())
+            }));
+            let target =
+                Arc::new(Upstream { tries, ..(*loaded.policy.routes[0].upstream).clone() });
+            let deadline = pin!(sleep(Duration::from_secs(5)));
+            let sent = client.send_buffered(&target, &parts, &Bytes::new(), deadline, None).await;
+            assert!(matches!(sent, Err(CallError::NeverSent(..))));
+            assert_eq!(dials.try_iter().count(), tries);
+        }
+    }
+
     /// Responds to the next request on this pipe, and returns that request.
     async fn respond(pipe: &mut tokio::io::DuplexStream) -> String {
         use tokio::io::{AsyncReadExt, AsyncWriteExt};

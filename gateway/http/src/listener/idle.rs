@@ -92,7 +92,7 @@ impl Server {
         let ClientConnection { protocol, state, .. } = client;
         let mut connection = pin!(connection);
         let mut idle = pin!(sleep(idle_after));
-        // Each poll locks the token, and all threads share that of the server.
+        // Each poll locks the token. A child token keeps threads from competing for the server's lock.
         let stop = self.stop.child_token();
         let is_http2 = *protocol == ClientProtocol::Http2;
         let (mut stopping, mut closing) = (false, false);

@@ -9,7 +9,6 @@ use super::keyspace::Keyspace;
 use super::scripts::ScriptArgs;
 
 /// See `scripts/calls.lua`.
-#[derive(Debug)]
 pub(super) struct ScriptCall {
     pub(super) script: &'static Script,
     /// The name of the key.
