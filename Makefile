@@ -6,7 +6,6 @@ CARGO ?= cargo
 TESTS ?=
 ENGINE := cranelift-assembler-x64 cranelift-codegen cranelift-frontend gimli object regalloc2 wasmparser \
   wasmtime wasmtime-environ wasmtime-internal-cranelift wasmtime-internal-winch winch-codegen
-ABOVE_ENGINE := oncegate oncegate-plugin-author oncegate-plugin-host oncegate-server
 BUILT := $(or $(CARGO_TARGET_DIR),target)/debug
 RELEASED := $(or $(CARGO_TARGET_DIR),target)/release
 # For fuzzing: the dependencies with their own checks. They are compiled again for this.
@@ -219,13 +218,15 @@ swaps: setup-test build
 build-tests: setup-test
 	$(CARGO) build --locked --workspace --bins --tests
 
-# The program alone, with the features of the whole workspace, so that `make test` shares what it compiles.
+# The program alone, with the features of the whole workspace, so that `make test` shares its dependencies.
 # The engine of the plugins stays unoptimised here, which saves a third of the first build. The built-in ones then
 # take some seconds to load. `make build` has an optimised engine, for plugins of your own and for tests. It
-# compiles the crates above the engine again, so here they get no data for debuggers or for the next build.
+# compiles our crates again, so here they get no debug assertions, and no data for debuggers or the next build.
+# Huge pages in the compiler's allocator save a tenth of its time.
 build-run:
-	$(CARGO) build --locked --workspace --bin oncegate $(foreach part,$(ENGINE),--config profile.dev.package.$(part).opt-level=0) \
-	  $(foreach part,$(ABOVE_ENGINE),$(foreach data,debug incremental,--config profile.dev.package.$(part).$(data)=false))
+	MALLOC_CONF=thp:always,narenas:1 $(CARGO) build --locked --workspace --bin oncegate \
+	  $(foreach part,$(ENGINE) libmimalloc-sys,--config profile.dev.package.$(part).opt-level=0) \
+	  $(foreach option,debug debug-assertions incremental,--config profile.dev.$(option)=false)
 
 build-events:
 	$(CARGO) build --locked --workspace --bin oncegate --bin oncegate-events --bin events
