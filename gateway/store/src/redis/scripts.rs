@@ -63,14 +63,13 @@ impl Scripts {
         let with_usual = |flags: &str, usual: &str, parts: &[&str]| {
             let (record, write) =
                 (include_str!("scripts/record.lua"), include_str!("scripts/write.lua"));
-            let (body, calls) = (parts.join("\n"), include_str!("scripts/calls.lua"));
-            Script::new(&format!(
-                "#!lua{flags}\n{clock}\nlocal function answer(name, raw, asked, payload)\n\
-                 {record}\n{write}\n{body}\nend\nlocal call = redis.call\n{usual}\n{calls}"
-            ))
+            let all = [&[record, write], parts].concat().join("\n");
+            let calls = include_str!("scripts/calls.lua")
+                .replace("--[[usual cases]]", usual)
+                .replace("--[[all cases]]", &all);
+            Script::new(&format!("#!lua{flags}\n{clock}\n{calls}"))
         };
-        let script =
-            |flags: &str, parts: &[&str]| with_usual(flags, "local function usual() end", parts);
+        let script = |flags: &str, parts: &[&str]| with_usual(flags, "", parts);
         // For scripts that do not work on a single record, and so need no prelude.
         let standalone = |flags: &str, body: &str| {
             Script::new(&format!(

@@ -10,19 +10,32 @@
 -- The reply to a single call is one string that starts with that number, or two if it includes a record:
 -- each element costs the client about as much as all its bytes. The reply to a batch is the number, and
 -- for each call a string and a record or nil. Codes are text, because Lua formats numbers slowly.
-local names, arguments = KEYS, ARGV
-local count, all_asked = #arguments - 2, arguments[1]
-local size, number = #all_asked / count, arguments[count + 2]
-local replies, obsolete = {number}, {}
-
-local function run()
-  local room = 262144
+--
+-- Each function, each variable that a function captures and each table is allocated anew in every run of a
+-- script. So scripts.rs inserts the cases into the loop, and a single call needs no table.
+local function run(replies, obsolete)
+  local call, names, arguments = redis.call, KEYS, ARGV
+  local count, all_asked = #arguments - 2, arguments[1]
+  local size, room = #all_asked / count, 262144
+  -- For the usual cases. The calls of one route have the same terms, and so their records have the same times.
+  local last_terms, is_usual, start, times, forgotten, granted, settled
   for n = 1, count do
     local name, payload, at = names[n], arguments[n + 1], (n - 1) * size + 1
     local raw = call('GET', name)
-    local said, stored, label = usual(name, raw, all_asked, at, payload)
+    local said, stored, label
+    --[[usual cases]]
     if not said then
+      local function answer(name, raw, asked, payload)
+        --[[all cases]]
+      end
       said, stored = answer(name, raw, string.sub(all_asked, at, n * size), payload)
+    end
+    if count == 1 then
+      if label then
+        call('DEL', label)
+      end
+      said = arguments[3] .. said
+      return stored and {said, stored} or said
     end
     replies[2 * n], replies[2 * n + 1], obsolete[#obsolete + 1] = said, stored or false, label
     room = stored and room - #stored or room
@@ -32,18 +45,14 @@ local function run()
   end
 end
 
-if count == 1 then
-  run()
-else
-  -- A batch ends before a call that fails, and after 256 KiB of records. The client sends the remaining
-  -- calls alone.
-  pcall(run)
+if #ARGV == 3 then
+  return run()
 end
+-- A batch ends before a call that fails, and after 256 KiB of records. The client sends the remaining
+-- calls alone.
+local replies, obsolete = {ARGV[#ARGV]}, {}
+pcall(run, replies, obsolete)
 if #obsolete > 0 then
-  call('DEL', unpack(obsolete))
+  redis.call('DEL', unpack(obsolete))
 end
-if count > 1 then
-  return replies
-end
-local said = number .. replies[2]
-return replies[3] and {said, replies[3]} or said
+return replies

@@ -5,11 +5,6 @@ local now = time[1] * 1000000 + time[2]
 
 -- Redis forgets by the millisecond, the protocol by the microsecond: rounded up here, and
 -- checked to the microsecond when a record is read.
--- Formatting a number is slow, and most writes of a script have the same expiry.
-local last_expiry, last_text
 local function forget_at(expiry)
-  if expiry ~= last_expiry then
-    last_expiry, last_text = expiry, string.format('%.0f', math.ceil(expiry / 1000))
-  end
-  return last_text
+  return string.format('%.0f', math.ceil(expiry / 1000))
 end
