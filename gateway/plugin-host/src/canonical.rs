@@ -264,7 +264,19 @@ impl From<ReaderError> for JsonError {
 }
 
 fn write_string(text: &str, out: &mut String) {
+    // Unlike `any`, this never ends early, so the compiler can test many bytes at a time.
+    let is_special = |byte| matches!(byte, b'"' | b'\\' | ..b' ');
+    let has_special = text.bytes().fold(false, |found, byte| found | is_special(byte));
     out.push('"');
+    if has_special {
+        write_escaped(text, out);
+    } else {
+        out.push_str(text);
+    }
+    out.push('"');
+}
+
+fn write_escaped(text: &str, out: &mut String) {
     for character in text.chars() {
         match character {
             '"' => out.push_str("\\\""),
@@ -281,7 +293,6 @@ fn write_string(text: &str, out: &mut String) {
             other => out.push(other),
         }
     }
-    out.push('"');
 }
 
 /// The final text of a number token.
