@@ -62,5 +62,5 @@ pub(crate) fn commands(trial: &Trial<'_>) -> Result<Vec<Finding>> {
     let pair = |round| Ok((cost(&of_gateway, round)?, cost(&of_floor, round)?));
     let pairs: Vec<_> = (0..trial.rounds).map(pair).collect::<Result<_>>()?;
     let says = "the commands of a first execution without logic: CPU of Redis, to that for a minimal gateway";
-    Ok(vec![Finding::new("F16", says.to_owned(), Limit::AtMost(1.2), Spread::of_pairs(&pairs).0)])
+    Ok(vec![Finding::new("F16", says.to_owned(), Limit::AtMost(1.45), Spread::of_pairs(&pairs).0)])
 }

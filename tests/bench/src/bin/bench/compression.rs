@@ -19,7 +19,7 @@ const LOADS: [(usize, f64); 5] =
     [(300, 4_000.0), (2_000, 4_000.0), (5_000, 4_000.0), (20_000, 1_500.0), (100_000, 400.0)];
 const LARGE: usize = 5_000;
 
-const COMPRESS: (&str, &str) = ("ONCEGATE_STORE__COMPRESS", "true");
+const UNCOMPRESSED: (&str, &str) = ("ONCEGATE_STORE__COMPRESS", "false");
 const SEALING: &str = "[sealing]\ncurrent = \"bench\"\n[sealing_keys]\n\
                        bench = \"0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef\"\n";
 
@@ -48,9 +48,9 @@ pub(crate) fn sizes_and_costs(trial: &Trial<'_>) -> Result<Vec<Finding>> {
                 Setup { name, store: &redis.url(), sections, environment, ..Setup::default() };
             Ok(Site { gateway: gateway::start(&setup, upstream.address, trial.scratch)?, redis })
         };
-        let plain = start("plain", "", &[])?;
-        let compressed = start("compressed", "", &[COMPRESS])?;
-        let sealed = start("sealed", SEALING, &[COMPRESS])?;
+        let plain = start("plain", "", &[UNCOMPRESSED])?;
+        let compressed = start("compressed", "", &[])?;
+        let sealed = start("sealed", SEALING, &[])?;
         let requests = (requests * trial.share) as u64;
         let sizes = [&plain, &compressed, &sealed].map(|site| site.bytes_for_each(requests));
         let [plain_bytes, compressed_bytes, sealed_bytes] = sizes;

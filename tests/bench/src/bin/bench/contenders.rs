@@ -149,13 +149,7 @@ impl Contenders {
             }
             Contender::Nginx => nginx::proxy(upstream, &self.scratch)?,
             Contender::NginxLua => {
-                let digest = |script| self.redis.cli(&["SCRIPT", "LOAD", script]);
-                let scripts = [
-                    digest(include_str!("../../../scripts/reserve.lua")),
-                    digest(include_str!("../../../scripts/complete.lua")),
-                ];
-                let [reserve, complete] = &scripts;
-                nginx::with_lua(upstream, self.redis.port(), [reserve, complete], &self.scratch)?
+                nginx::with_lua(upstream, redis_port, &nginx::load_scripts(&self.redis), &scratch)?
             }
             Contender::Hproxy => self.yardstick(who, "hproxy", &[])?,
             Contender::HproxyPerCore => self.yardstick(who, "hproxy", &["--per-core"])?,

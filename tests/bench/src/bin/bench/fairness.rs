@@ -19,8 +19,6 @@ operation = "import"
 match = { methods = ["POST"], path = "/large" }
 upstream = "imports"
 key = ["client-key"]
-scope = "shared"
-fingerprint = { mode = "json" }
 
 [upstream.imports]
 "#;

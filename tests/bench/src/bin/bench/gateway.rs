@@ -1,4 +1,4 @@
-//! The gateway as its users run it: the release binary with its default settings and a policy file.
+//! The gateway as its users run it: the release binary, with the settings that `init` writes.
 
 use std::env;
 use std::fs;
@@ -8,6 +8,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
+use crate::defaults;
 use crate::process::{Process, free_address};
 
 /// A third-party plugin.
@@ -80,6 +81,8 @@ fn policy(
     text.push_str(more);
     text.push_str(&guarded("create-order", "/v1/orders", "client-key"));
     text.push_str(&guarded("create-order-slowly", "/slow", "client-key"));
+    // The repeats of P12 get 409, as they do from `gwfloor`.
+    text.push_str("in_flight = \"conflict\"\n");
     text.push_str(&guarded("create-order-briefly", "/brief", "client-key"));
     text.push_str("retention = \"1s\"\n");
     // With this setting the plugin returns more than the key, so it is called for each request.
@@ -95,13 +98,13 @@ fn policy(
             "\n[plugin.third-party]\ncomponent = {THIRD_PARTY:?}\n{SAYS_MORE}\n"
         ));
     }
-    Ok(text)
+    defaults::added_to(&text)
 }
 
 /// A route whose operations run once, by the key that this plugin makes.
 pub(crate) fn guarded(operation: &str, path: &str, plugin: &str) -> String {
     format!(
         "\n[[route]]\noperation = {operation:?}\nmatch = {{ methods = [\"POST\"], path = {path:?} }}\n\
-         upstream = \"service\"\nkey = [{plugin:?}]\nscope = \"shared\"\n"
+         upstream = \"service\"\nkey = [{plugin:?}]\n"
     )
 }

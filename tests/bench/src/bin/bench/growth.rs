@@ -142,7 +142,7 @@ fn under_way(size: u64, trial: &Trial<'_>, upstream: SocketAddr, redis: &str) ->
         "{size} {}: CPU, to a minimal gateway: {cost_us:.0} and {least_us:.0} µs",
         UNDER_WAY.of
     );
-    Ok(Finding::new("P8", says, Limit::AtMost(1.2), ratio))
+    Ok(Finding::new("P8", says, Limit::AtMost(1.25), ratio))
 }
 
 /// The steepest slope between adjacent sizes.

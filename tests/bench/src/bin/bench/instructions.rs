@@ -48,7 +48,7 @@ pub(crate) fn print(scratch: &Path) -> Result<()> {
         name: "counted",
         store: &redis.url(),
         more: &(gateway::guarded("wait", "/slowest", "client-key")
-            + "upstream_timeout = \"10m\"\n"
+            + "upstream_timeout = \"10m\"\nin_flight = \"conflict\"\n"
             + &gateway::guarded("create-receipt", "/receipts", "client-key")
             + "receipts = true\n"),
         upstream_fields: "connect_timeout = \"30s\"\n",

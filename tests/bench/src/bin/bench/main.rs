@@ -12,6 +12,7 @@ mod budget;
 mod capacity;
 mod compression;
 mod contenders;
+mod defaults;
 mod fairness;
 mod gateway;
 mod growth;

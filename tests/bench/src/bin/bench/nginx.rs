@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::Result;
+use oncegate_test_support::redis::RedisServer;
 
 use crate::process::{Process, free_address};
 
@@ -92,12 +93,17 @@ fn proxy_with(
     )
 }
 
-/// The duties of the gateway, put together from the Lua module and Redis. `scripts` are the digests
-/// under which Redis knows reserve and complete.
+/// Returns the digests under which Redis knows the scripts of [`with_lua`].
+pub(crate) fn load_scripts(redis: &RedisServer) -> [String; 2] {
+    [include_str!("../../../scripts/reserve.lua"), include_str!("../../../scripts/complete.lua")]
+        .map(|script| redis.cli(&["SCRIPT", "LOAD", script]))
+}
+
+/// The duties of the gateway, put together from the Lua module and Redis.
 pub(crate) fn with_lua(
     upstream: SocketAddr,
     redis_port: u16,
-    scripts: [&str; 2],
+    scripts: &[String; 2],
     scratch: &Path,
 ) -> Result<Process> {
     let address = free_address()?;

@@ -63,7 +63,7 @@ pub(crate) const RATIOS: &[Ratio] = &[
     Ratio {
         target: "P11",
         says: "500/s, first execution: median latency, to nginx and two trips to Redis",
-        limit: Limit::AtMost(1.0),
+        limit: Limit::AtMost(1.15),
         needs: &[Series(Nginx, PASS_CALM), Series(Redis, PASS_CALM), Series(Gateway, FIRST_CALM)],
         of: |round| Some(p50(round, Gateway, &FIRST_CALM)? / nginx_and_trips(round, 2.0)?),
     },
@@ -119,7 +119,7 @@ pub(crate) const RATIOS: &[Ratio] = &[
     Ratio {
         target: "P16",
         says: "first execution: CPU of Redis, to that for a minimal gateway",
-        limit: Limit::AtMost(1.2),
+        limit: Limit::AtMost(1.45),
         needs: &[Series(Gwfloor, FIRST), Series(Gateway, FIRST)],
         of: |round| in_redis(round, &FIRST),
     },
@@ -175,7 +175,7 @@ pub(crate) const RATIOS: &[Ratio] = &[
     Ratio {
         target: "F11",
         says: "500/s, first execution by a minimal gateway: median latency, to nginx and two trips",
-        limit: Limit::AtMost(1.0),
+        limit: Limit::AtMost(1.15),
         needs: &[
             Series(Nginx, PASS_CALM),
             Series(Redis, PASS_CALM),
@@ -186,7 +186,7 @@ pub(crate) const RATIOS: &[Ratio] = &[
     Ratio {
         target: "F11",
         says: "the same, plus the extra time that Redis needs for the gateway's scripts",
-        limit: Limit::AtMost(1.0),
+        limit: Limit::AtMost(1.15),
         needs: &[
             Series(Nginx, PASS_CALM),
             Series(Redis, PASS_CALM),

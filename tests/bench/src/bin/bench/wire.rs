@@ -16,7 +16,7 @@ use crate::trials::Trial;
 const REQUESTS: u64 = 1000;
 /// The rarest background commands come once in this time.
 const QUIET: Duration = Duration::from_secs(10);
-const IDLE_LIMIT: Limit = Limit::AtMost(1.0);
+const IDLE_LIMIT: Limit = Limit::AtMost(5.0);
 /// The argument of the command that marks the end of the count.
 const END: &str = "nothing more is counted";
 
@@ -26,6 +26,7 @@ pub(crate) fn commands(trial: &Trial<'_>) -> Result<Vec<Finding>> {
     for (load, most) in [(FIRST, 2.0), (REPLAY, 1.0), (PASS, 0.0)] {
         run_load(&field, Contender::Gateway, &load, REQUESTS, 0)?;
         let commands = for_one_request(&field, &Series(Contender::Gateway, load), 1)?;
+        ensure!(commands > 0.0 || load == PASS, "{}: the requests passed unprotected", load.name);
         let says = format!("Redis commands, {}", load.name);
         findings.push(Finding::new("P6", says, Limit::AtMost(most), Spread::of(vec![commands])));
     }

@@ -9,6 +9,8 @@ use crate::Arguments;
 /// Digits of a key that change.
 const DIGITS: usize = 16;
 const UNSET: &str = "0000000000000000";
+/// The caller of all requests with a key.
+const TOKEN: &str = "c07d41e9b2a65f83d1c49e7a0b52f6d8";
 
 /// How long the keys of `contested` stay the same.
 const CONTEST_MS: u128 = 40;
@@ -86,7 +88,7 @@ fn http(arguments: &Arguments) -> (Vec<u8>, usize) {
     }
     let mut digits = 0;
     if arguments.keys != Keys::None {
-        head.push_str(&format!("Idempotency-Key: {label}-"));
+        head.push_str(&format!("Authorization: Bearer {TOKEN}\r\nIdempotency-Key: {label}-"));
         digits = head.len();
         head.push_str(&format!("{UNSET}\r\n"));
     }

@@ -7,6 +7,7 @@ use std::os::fd::{AsFd, BorrowedFd};
 use anyhow::{Context, Result, ensure};
 
 use super::head::{Connection, Head, connection, read_line};
+use crate::defaults::CALLER;
 
 pub(super) const PATH: &str = "/v1/completions";
 const BODY: &str = r#"{"model":"large","stream":true,"prompt":"Summarise order ord_8F3KQ2."}"#;
@@ -36,7 +37,7 @@ impl Client {
         self.stream = number;
         let request = format!(
             "POST {PATH} HTTP/1.1\r\nHost: bench\r\nIdempotency-Key: \"stream-{number:08}\"\r\n\
-             Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{BODY}",
+             {CALLER}\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{BODY}",
             BODY.len()
         );
         Ok(self.connection.get_mut().write_all(request.as_bytes())?)

@@ -28,11 +28,10 @@ impl Proxy {
         scratch: &Path,
     ) -> Result<Self> {
         let service = Service::start()?;
-        let route = gateway::guarded("complete", PATH, "client-key");
         let setup = Setup {
             name,
             store,
-            more: &format!("{route}in_flight = {{ wait = \"30s\" }}\n"),
+            more: &gateway::guarded("complete", PATH, "client-key"),
             upstream_fields: "max_requests = 4096\n",
             environment,
             ..Setup::default()
