@@ -36,7 +36,7 @@ pub(crate) fn first_answer(trial: &Trial<'_>) -> Result<Vec<Finding>> {
         "time from the start to the first answer, to nginx with Lua: {own:.0} and {nginx:.0} ms \
          ({compiling:.0} ms without compiled plugins)"
     );
-    Ok(vec![Finding::new("P10", says, Limit::AtMost(5.0), ratio)])
+    Ok(vec![Finding::new("P10", says, Limit::AtMost(4.0), ratio)])
 }
 
 fn time_ms(start: impl Fn() -> Result<Process>, key: usize) -> Result<f64> {
