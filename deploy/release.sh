@@ -1,6 +1,9 @@
 #!/usr/bin/env bash
 # Builds the programs that are both released and measured, each together with its yardsticks, and copies
-# them to `release` in the target directory: `release.sh [gateway|events]`.
+# them to `release` in the target directory: `release.sh [gateway|events] [aarch64]`.
+#
+# With `aarch64`, a machine with another processor cross-compiles the program. It cannot measure that program,
+# so it builds it once, alone and without a profile, and leaves it in aarch64-unknown-linux-musl/release.
 #
 # They are static. On musl a static program resolves names by itself; with glibc it would need that
 # library's files.
@@ -11,7 +14,8 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
-musl=$(uname -m)-unknown-linux-musl
+processor=${2:-$(uname -m)}
+musl=$processor-unknown-linux-musl
 for_release=(--release --locked --target "$musl")
 
 publish() { # target directory, programs…
@@ -54,8 +58,16 @@ gateway() {
   build "-Cprofile-use=$counts"
 }
 
-case ${1:-gateway} in
-  gateway) gateway ;;
-  events) events ;;
-  *) echo "usage: release.sh [gateway|events]" >&2 && exit 2 ;;
+for_aarch64() { # options of cargo…
+  # The C libraries are compiled with the headers of Debian's musl. Rust links its own copy of musl.
+  CC=aarch64-linux-musl-gcc HOST_CC=cc CARGO_TARGET_AARCH64_UNKNOWN_LINUX_MUSL_LINKER=aarch64-linux-gnu-gcc \
+    cargo build "${for_release[@]}" "$@"
+}
+
+case "${1:-gateway} $processor" in
+  "gateway $(uname -m)") gateway ;;
+  "events $(uname -m)") events ;;
+  "gateway aarch64") for_aarch64 --package oncegate --features aws-lc ;;
+  "events aarch64") for_aarch64 --package oncegate-events ;;
+  *) echo "usage: release.sh [gateway|events] [aarch64]" >&2 && exit 2 ;;
 esac
