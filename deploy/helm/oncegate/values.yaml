@@ -63,7 +63,7 @@ podDisruptionBudget:
   maxUnavailable: 1
 
 image:
-  # The name that the image archive has after `docker load`.
+  # The name that the image archive has after `docker load`. The chart in a registry names the image beside it.
   repository: oncegate
   # Empty: the version of the chart.
   tag: ""
