@@ -11,10 +11,11 @@ RELEASED := $(or $(CARGO_TARGET_DIR),target)/release
 # For fuzzing: the dependencies with their own checks. They are compiled again for this.
 CHECKED := $(foreach check,debug-assertions overflow-checks,--config 'profile.dev.package."*".$(check)=true')
 DOCS_PYTHON := deploy/site docs/tutorial tests/docs
+PACKAGES_PYTHON := deploy/packages tests/deploy/packages
 export PATH := $(CURDIR)/target/tools/bin:$(PATH)
 
 # No target is a file, although some have the name of a folder.
-.PHONY: $(shell grep -oE '^[a-z][a-z-]*:' Makefile | tr -d :)
+.PHONY: $(shell grep -oE '^[a-z][a-z0-9-]*:' Makefile | tr -d :)
 
 run: setup-run build-run ## start the gateway in front of a demo service, and print requests to try
 	@exec $(BUILT)/oncegate demo
@@ -30,8 +31,9 @@ lint: setup-lint ## check formatting, dependencies and workflows, and run clippy
 	$(CARGO) fmt --all --check
 	cargo-deny --locked --log-level error check bans licenses sources
 	@if command -v actionlint >/dev/null; then actionlint .github/workflows/*; else echo "lint: actionlint skipped" >&2; fi
-	ruff check --no-cache --quiet deploy/receipts tests/interop/receipts tests/interop/recipes $(DOCS_PYTHON)
+	ruff check --no-cache --quiet deploy/receipts tests/interop/receipts tests/interop/recipes $(DOCS_PYTHON) $(PACKAGES_PYTHON)
 	mypy --strict --no-error-summary --cache-dir target/tools/mypy-cache --python-executable target/docs/python/bin/python $(DOCS_PYTHON)
+	mypy --strict --no-error-summary --cache-dir target/tools/mypy-cache --python-executable target/package-trials/bin/python $(PACKAGES_PYTHON)
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 
 format: setup-plugins ## format the Rust source
@@ -79,6 +81,11 @@ api-check: setup-api
 # The main cases, on all three stores; last line: `cases: N passed, M failed, K skipped`.
 cases: build-tests
 	@TESTS_LABEL=cases tests/run.sh --test cases
+
+# The main cases and the tests of plugins, with the released gateway for AArch64 under QEMU. With a program that is
+# there already: make cases-aarch64 AARCH64_PROGRAM=… Last line: `aarch64: N passed, M failed, K skipped`.
+cases-aarch64: setup-aarch64 build-tests
+	@tests/aarch64.sh "$(AARCH64_PROGRAM)"
 
 # Tries every fault of docs/internals/faults.md, and regenerates that page; last line: `faults tried: N, …`.
 faults: build-tests
@@ -171,10 +178,11 @@ deploy-check: setup-deploy build
 	@tests/interop/upgrades/build.sh 0.2.0
 	@tests/deploy/check.sh
 
-# Builds the packages into target/packages, and tries each of them. Last line: `packages: N built,
-# N installed and tried`. With static programs that are there already: make packages PROGRAM=… EVENTS_PROGRAM=…
-packages: setup-packages
-	@deploy/packages.sh "$(PROGRAM)" "$(EVENTS_PROGRAM)"
+# Builds the files of a release into target/packages, tries each of them, and publishes them to a local registry.
+# Last line: `packages: N built, N installed and tried`. With static programs that are there already:
+# make packages PROGRAM=… EVENTS_PROGRAM=… AARCH64_PROGRAM=… AARCH64_EVENTS_PROGRAM=…
+packages: setup-packages docs
+	@deploy/packages.sh "$(PROGRAM)" "$(EVENTS_PROGRAM)" "$(AARCH64_PROGRAM)" "$(AARCH64_EVENTS_PROGRAM)"
 
 # Runs the conformance kit against Oncegate and other servers that honour keys.
 conformance-peers: setup-conformance-peers build

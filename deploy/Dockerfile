@@ -15,11 +15,13 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
     cargo build --locked --release --package oncegate --features aws-lc \
     && mkdir -p /out/data \
-    && cp target/release/oncegate /out/
+    && cp target/release/oncegate /out/ \
+    && cat LICENSE-MIT LICENSE-APACHE >/out/copyright
 
 FROM scratch
 # For `rediss://` with a certificate of a public authority.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
+COPY --from=build /out/copyright /usr/share/doc/oncegate/
 COPY --from=build /out/oncegate /
 # The only place that is written to, and only by the embedded store: mount a volume there.
 COPY --from=build --chown=65532:65532 /out/data /data

@@ -1,118 +1,169 @@
 #!/usr/bin/env bash
-# Builds what people install, in `packages` of the target directory: an archive with both programs, a Debian
-# package and an image for each, and a Helm chart. Then installs each into an empty place and lets it do its
-# main job there.
+# Builds the files of a release in `packages` of the target directory, and tries each of them. They are listed in
+# docs/operations/downloads.md. The site must be built already: `make packages` does that first.
 #
-#   deploy/packages.sh                            packs the programs of deploy/release.sh, which takes long
-#   deploy/packages.sh PROGRAM [EVENTS_PROGRAM]   packs these, which must be static as well; builds one that
-#                                                 is empty or left out
+#   deploy/packages.sh [PROGRAM [EVENTS_PROGRAM [AARCH64_PROGRAM [AARCH64_EVENTS_PROGRAM]]]]
+#
+# The first two programs are for this machine's processor. All must be static. deploy/release.sh builds each one
+# that is empty or left out, which takes long. An AArch64 machine packs only for its own processor.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 out=$target/packages
 machine=$(uname -m)
+names=(oncegate oncegate-events)
+processors=("$machine")
+[ "$machine" = aarch64 ] || processors+=(aarch64)
+# What Debian and images call each processor, and what `readelf` calls it.
+declare -A architecture=([x86_64]=amd64 [aarch64]=arm64) elf_machine=([x86_64]=X86-64 [aarch64]=AArch64)
 
-program=$(realpath -m "${1:-$target/release/oncegate}")
-events=$(realpath -m "${2:-$target/release/oncegate-events}")
+fail() { echo "packages: $*" >&2 && exit 1; }
 
-must_be_static() { # program
+check_program() { # file, processor
   local headers
-  headers=$(readelf --program-headers "$1")
-  if [[ $headers == *INTERP* ]]; then
-    echo "packages: $1 is not static: it would start only where the same libraries are installed" >&2
-    exit 1
-  fi
+  headers=$(readelf --file-header --program-headers "$1") || fail "$1 is not a program"
+  [[ $headers == *"${elf_machine[$2]}"* ]] || fail "$1 is not a program for $2"
+  [[ $headers != *INTERP* ]] || fail "$1 is not static: it would start only where the same libraries are installed"
 }
-# Before any long build.
-[ -z "${1:-}" ] || must_be_static "$program"
-[ -z "${2:-}" ] || must_be_static "$events"
 
-if [ -z "${1:-}" ]; then
-  tests/setup.sh bench
-  deploy/release.sh gateway
-  must_be_static "$program"
-fi
-if [ -z "${2:-}" ]; then
-  deploy/release.sh events
-  must_be_static "$events"
-fi
+# The programs by NAME-PROCESSOR. Those that are given are checked before any long build.
+declare -A program=()
+given=()
+for processor in "${processors[@]}"; do
+  for name in "${names[@]}"; do
+    if [ -n "${1:-}" ]; then
+      check_program "$1" "$processor"
+      program[$name-$processor]=$(realpath "$1")
+      given+=("$name-$processor=$(realpath "$1")")
+    fi
+    [ $# -eq 0 ] || shift
+  done
+done
+[ -z "$(printf %s "$@")" ] || fail "too many programs: this machine packs for ${processors[*]}"
+[ -f target/site/index.html ] || fail "the site is not built: run 'make docs' first"
 
-# Files in an image belong to several users. Without root, that needs a user namespace.
-[ "$(id -u)" -eq 0 ] || exec buildah unshare "$0" "$program" "$events"
+build() { # name, what deploy/release.sh calls it, processor
+  [ -z "${program[$1-$3]:-}" ] || return 0
+  [ "$2 $3" != "gateway $machine" ] || tests/setup.sh bench
+  deploy/release.sh "$2" "$3"
+  program[$1-$3]=$target/release/$1
+  [ "$3" = "$machine" ] || program[$1-$3]=$target/$3-unknown-linux-musl/release/$1
+  check_program "${program[$1-$3]}" "$3"
+}
+for processor in "${processors[@]}"; do
+  build oncegate gateway "$processor"
+  build oncegate-events events "$processor"
+done
 
-version=$("$program" --version)
+version=$("${program[oncegate-$machine]}" --version)
 version=${version##* }
-if [ "$("$events" --version)" != "oncegate-events $version" ]; then
-  echo "packages: $events is not oncegate-events $version, which is the version of $program" >&2
-  exit 1
+if [ "$("${program[oncegate-events-$machine]}" --version)" != "oncegate-events $version" ]; then
+  fail "${program[oncegate-events-$machine]} is not oncegate-events $version, the version of the gateway"
 fi
-# Reproducible: the same commit gives the same files.
+# Reproducible: the same commit and programs give the same files.
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || date +%s)}
 export SOURCE_DATE_EPOCH
+# Files in an image belong to several users. Without root, that needs a user namespace.
+as_root=()
+[ "$(id -u)" -eq 0 ] || as_root=(buildah unshare)
 
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 rm -rf "$out"
 mkdir -p "$out"
 
-# The documents for the archive and the Debian packages.
+# The documents for the archives and the Debian packages.
 papers=$scratch/papers
 mkdir "$papers"
 deploy/packages/papers.sh "$papers"
+deploy/packages/notices.py "${names[@]}" >"$scratch/THIRD-PARTY-NOTICES"
+for name in "${names[@]}"; do
+  { cat LICENSE-MIT LICENSE-APACHE && deploy/packages/notices.py "$name"; } >"$scratch/$name.copyright"
+done
 
-archive=oncegate-$version-$machine-linux
-mkdir "$scratch/$archive"
-cp -r "$papers/." "$scratch/$archive"
-deploy/packages/notices.py oncegate oncegate-events >"$scratch/$archive/THIRD-PARTY-NOTICES"
-install -m 755 "$program" "$scratch/$archive/oncegate"
-install -m 755 "$events" "$scratch/$archive/oncegate-events"
-cp deploy/systemd/* deploy/events/oncegate-events.service "$scratch/$archive"
-tar --create --directory "$scratch" --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 \
-  --numeric-owner --mode=go-w "$archive" | gzip --no-name >"$out/$archive.tar.gz"
+tar_of() { # directory, entries…
+  tar --create --directory "$1" --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 --numeric-owner \
+    --mode=go-w "${@:2}"
+}
 
-debian_package() { # name, program, folder of the control files, units…
-  local name=$1 root=$scratch/debian-$1 architecture unit
+compress() { # folder in the scratch directory
+  tar_of "$scratch" "$1" | gzip --no-name >"$out/$1.tar.gz"
+}
+
+archive() { # processor
+  local folder=oncegate-$version-$1-linux name
+  cp -r "$papers" "$scratch/$folder"
+  cp "$scratch/THIRD-PARTY-NOTICES" deploy/systemd/* deploy/events/oncegate-events.service "$scratch/$folder"
+  for name in "${names[@]}"; do install -m 755 "${program[$name-$1]}" "$scratch/$folder/$name"; done
+  compress "$folder"
+}
+
+debian_package() { # name, processor, folder of the control files, units…
+  local name=$1 root=$scratch/debian-$1-$2 unit
   local documents=$root/usr/share/doc/$name
   mkdir -p "$root/DEBIAN" "$root/etc/$name" "$root/usr/lib/systemd/system" "$documents"
-  install -D -m 755 "$2" "$root/usr/bin/$name"
+  install -D -m 755 "${program[$name-$2]}" "$root/usr/bin/$name"
   cp -r "$papers/." "$documents"
   rm "$documents"/LICENSE-*
-  { cat LICENSE-MIT LICENSE-APACHE && deploy/packages/notices.py "$name"; } >"$documents/copyright"
+  cp "$scratch/$name.copyright" "$documents/copyright"
   for unit in "${@:4}"; do
     # Without the lines on top that say how to install it by hand.
     sed -e 's#/usr/local/bin/#/usr/bin/#' -e '2,/^\[Unit\]$/{/^#/d}' "$unit" \
       >"$root/usr/lib/systemd/system/$(basename "$unit")"
   done
-  architecture=$(dpkg --print-architecture)
-  sed -e "s/@VERSION@/$version/" -e "s/@ARCHITECTURE@/$architecture/" \
+  sed -e "s/@VERSION@/$version/" -e "s/@ARCHITECTURE@/${architecture[$2]}/" \
     -e "s/@SIZE@/$(du -sk "$root" | cut -f1)/" "$3/control" >"$root/DEBIAN/control"
   install -m 755 "$3"/{postinst,prerm,postrm} "$root/DEBIAN"
   chmod -R go-w "$root"
-  dpkg-deb --root-owner-group --build "$root" "$out/${name}_${version}_$architecture.deb" >/dev/null
+  dpkg-deb --root-owner-group --build "$root" "$out/${name}_${version}_${architecture[$2]}.deb" >/dev/null
 }
-debian_package oncegate "$program" deploy/packages/debian deploy/systemd/oncegate.*
-debian_package oncegate-events "$events" deploy/packages/debian-events deploy/events/oncegate-events.service
 
-# Builds the last stage of a Dockerfile. What its first stage would make is in $scratch/stage-NAME/out.
-image() { # name, Dockerfile
-  local stage=$scratch/stage-$1
-  local images=(buildah --storage-driver vfs --root "$scratch/images" --runroot "$scratch/running")
-  install -D -m 644 /etc/ssl/certs/ca-certificates.crt "$stage/etc/ssl/certs/ca-certificates.crt"
-  "${images[@]}" build --quiet --format docker --timestamp "$SOURCE_DATE_EPOCH" --build-context build="$stage" \
-    --iidfile "$scratch/image" --file "$2" "$stage" >/dev/null
-  "${images[@]}" push --quiet "$(cat "$scratch/image")" "docker-archive:$out/$1-$version-$machine-image.tar:$1:$version"
+in_store() { # arguments of buildah…
+  "${as_root[@]}" buildah --storage-driver vfs --root "$scratch/images" --runroot "$scratch/running" "$@" >/dev/null
 }
-install -D -m 755 "$program" "$scratch/stage-oncegate/out/oncegate"
-mkdir "$scratch/stage-oncegate/out/data"
-image oncegate deploy/Dockerfile
-install -D -m 755 "$events" "$scratch/stage-oncegate-events/out/oncegate-events"
-install -m 644 "$scratch/debian-oncegate-events/usr/share/doc/oncegate-events/copyright" "$scratch/stage-oncegate-events/out"
-image oncegate-events deploy/events/Dockerfile
+
+# Builds the last stage of a Dockerfile, with a folder in place of its first stage. Writes one archive for each
+# processor, which `docker load` reads, and one OCI image for all of them.
+images() { # name, Dockerfile
+  local name=$1 processor stage
+  in_store manifest create "$name-index"
+  for processor in "${processors[@]}"; do
+    stage=$scratch/stage-$name-$processor
+    install -D -m 644 /etc/ssl/certs/ca-certificates.crt "$stage/etc/ssl/certs/ca-certificates.crt"
+    install -D -m 755 "${program[$name-$processor]}" "$stage/out/$name"
+    install -m 644 "$scratch/$name.copyright" "$stage/out/copyright"
+    mkdir "$stage/out/data"
+    in_store build --quiet --format docker --platform "linux/${architecture[$processor]}" \
+      --timestamp "$SOURCE_DATE_EPOCH" --build-context build="$stage" --tag "$name-$processor" --file "$2" "$stage"
+    in_store push --quiet "$name-$processor" "docker-archive:$out/$name-$version-$processor-image.tar:$name:$version"
+    in_store manifest add "$name-index" "containers-storage:localhost/$name-$processor"
+  done
+  in_store manifest push --quiet --all --format oci "$name-index" "oci:$scratch/oci-$name:$version"
+  in_store rmi --all --force
+  tar_of "$scratch/oci-$name" oci-layout index.json blobs >"$out/$name-$version-oci.tar"
+}
+
+for processor in "${processors[@]}"; do
+  archive "$processor"
+  debian_package oncegate "$processor" deploy/packages/debian deploy/systemd/oncegate.*
+  debian_package oncegate-events "$processor" deploy/packages/debian-events deploy/events/oncegate-events.service
+  for name in "${names[@]}"; do
+    deploy/packages/sbom.py "$name" "$processor" "${program[$name-$processor]}" >"$out/$name-$version-$processor.cdx.json"
+  done
+done
+images oncegate deploy/Dockerfile
+images oncegate-events deploy/events/Dockerfile
 
 target/deploy-check/bin/helm package deploy/helm/oncegate --destination "$out" --version "$version" \
   --app-version "$version" >/dev/null
 
-# `make bench` prints the same digest.
-echo "packages: oncegate has the digest sha256:$(sha256sum <"$program" | cut -d' ' -f1)"
+cp -r target/site "$scratch/oncegate-$version-site"
+compress "oncegate-$version-site"
+
+deploy/packages/provenance.py "$out" "${given[@]}" >"$scratch/provenance"
+mv "$scratch/provenance" "$out/oncegate-$version.intoto.json"
 (cd "$out" && sha256sum -- * >"$scratch/sums" && mv "$scratch/sums" SHA256SUMS)
-target/deploy-check/bin/python tests/deploy/packages/try.py "$out"
+
+# `make bench` prints the same digest.
+echo "packages: oncegate has the digest sha256:$(sha256sum <"${program[oncegate-$machine]}" | cut -d' ' -f1)"
+"${as_root[@]}" target/package-trials/bin/python -B tests/deploy/packages/try.py "$out"

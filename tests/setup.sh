@@ -6,6 +6,8 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 [ $# -gt 0 ] || set -- run
 [[ " $* " != *" receipts "* ]] || set -- "$@" receipts-{django,express,go}
+# A machine with another processor cross-compiles and emulates the packages for AArch64.
+[[ " $* " != *" packages "* || $(uname -m) == aarch64 ]] || set -- "$@" aarch64
 purposes=" $* "
 
 # Programs from conda-forge.
@@ -22,6 +24,7 @@ declare -A version=(
   [kubernetes-server]=1.34.3
   [nodejs]=24.16.0
   [oras]=1.2.3
+  [qemu-execve-aarch64]=10.2.2
   [redis-server]=8.8.0
   [shellcheck]=0.11.0
   [valkey-server]=9.1.0
@@ -79,10 +82,12 @@ for purpose; do
       ;;
     packages)
       needed+=(musl-gcc:musl-tools buildah redis-server /etc/ssl/certs/ca-certificates.crt:ca-certificates python3-venv)
-      needed+=(openssl perl "$postgres" java:default-jre-headless mvn:maven)
+      needed+=(openssl perl "$postgres" java:default-jre-headless mvn:maven curl git docker-registry skopeo gh)
       # Lets a user who is not root unpack files of several users.
       [ "$EUID" -eq 0 ] || needed+=(newuidmap:uidmap)
       ;;
+    aarch64) needed+=(aarch64-linux-gnu-gcc:gcc-aarch64-linux-gnu aarch64-linux-musl-gcc:musl-dev:arm64) ;;
+    publish) needed+=(skopeo gh) ;;
     languages) needed+=(redis-server python3-venv) ;;
     openapi) needed+=("$node" npm) ;;
     console) needed+=(chromium npm redis-server) ;;
@@ -97,7 +102,7 @@ for purpose; do
       ;;
     upgrades) needed+=(redis-server git faketime xz:xz-utils) ;;
     *)
-      echo "usage: setup.sh run|plugins|test|lint|docs[-test]|openssl|api|edge|neighbours[-quick]|clients[-quick]|recipes[-quick]|receipts[-django|-express|-go|-lint]|deploy|release|packages|languages|console|openapi|bench[-full|-instructions]|conformance-peers|events|upgrades …" >&2
+      echo "usage: setup.sh run|plugins|test|lint|docs[-test]|openssl|api|edge|neighbours[-quick]|clients[-quick]|recipes[-quick]|receipts[-django|-express|-go|-lint]|deploy|release|packages|aarch64|publish|languages|console|openapi|bench[-full|-instructions]|conformance-peers|events|upgrades …" >&2
       exit 2
       ;;
   esac
@@ -107,8 +112,8 @@ declare -A missing=()
 for entry in "${needed[@]}"; do
   case $entry in
     python3-venv) python3 -c 'import ensurepip' 2>&1 ;;
-    /*) compgen -G "${entry%:*}" ;;
-    *) command -v "${entry%:*}" ;;
+    /*) compgen -G "${entry%%:*}" ;;
+    *) command -v "${entry%%:*}" ;;
   esac >/dev/null || missing[${entry#*:}]=1
 done
 if [ ${#missing[@]} -gt 0 ]; then
@@ -118,6 +123,7 @@ if [ ${#missing[@]} -gt 0 ]; then
     as_root=(sudo)
   fi
   say "installing ${!missing[*]}"
+  [[ ${!missing[*]} != *:arm64* ]] || "${as_root[@]}" dpkg --add-architecture arm64
   "${as_root[@]}" apt-get update -qq
   # RUNLEVEL=1 keeps a packaged service from being started: the tests start their own servers.
   # Another installation, such as automatic updates, may hold the lock for minutes.
@@ -133,6 +139,7 @@ parts=(rustc)
 # deploy/release.sh needs llvm-profdata.
 if wanted bench bench-full; then parts+=(llvm-tools); fi
 if wanted packages release bench bench-full; then parts+=("rust-std-$(uname -m)-unknown-linux-musl"); fi
+if wanted aarch64; then parts+=(rust-std-aarch64-unknown-linux-musl); fi
 installed=$'\n'$(rustup component list --installed --toolchain "$toolchain" 2>/dev/null || true)
 options=()
 for part in "${parts[@]}"; do
@@ -272,13 +279,17 @@ if wanted docs; then
   npm_archive mermaid@11.17.2 6ad2f42c3fc26bbf9e45cbb6d11898972573ea52b33a5f4ff51952899f950ffd target/docs/mermaid
 fi
 
-if wanted deploy packages; then
-  python_packages tests/deploy/requirements.txt target/deploy-check
-  from_conda kubernetes-helm helm target/deploy-check/bin/helm
-  from_conda shellcheck shellcheck target/deploy-check/bin/shellcheck
-fi
+if wanted packages lint; then python_packages tests/deploy/packages/requirements.txt target/package-trials; fi
+
+# The QEMU of Debian 12 needs seconds and 2.4 GB for the address space that one gateway reserves for plugins.
+if wanted aarch64; then from_conda qemu-execve-aarch64 qemu-execve-aarch64 target/tools/bin/qemu-aarch64; fi
+
+# Before Helm, because this empties the folder.
+if wanted deploy; then python_packages tests/deploy/requirements.txt target/deploy-check; fi
+if wanted deploy packages publish; then from_conda kubernetes-helm helm target/deploy-check/bin/helm; fi
 
 if wanted deploy; then
+  from_conda shellcheck shellcheck target/deploy-check/bin/shellcheck
   from_conda kubernetes-server kube-apiserver target/deploy-check/bin/kube-apiserver
   from_conda kubernetes-server kube-controller-manager target/deploy-check/bin/kube-controller-manager
   from_conda etcd etcd target/deploy-check/bin/etcd

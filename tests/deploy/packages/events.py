@@ -6,6 +6,7 @@ charge. That takes TLS, SCRAM and zstd. The configuration names no CA, so the pr
 
 import dataclasses
 import time
+import uuid
 from collections.abc import Callable
 from pathlib import Path
 
@@ -75,15 +76,17 @@ class Shop:
 
 
 class Installed:
-    """The program in its place. `name` is also that of its database, its topic and its group."""
+    """The program in its place. It has its own database, topic and group, which all have one name."""
 
-    def __init__(self, shop: Shop, name: str, place: Place, command: Command) -> None:
+    def __init__(self, shop: Shop, place: Place, command: Command) -> None:
+        name = f"trial_{uuid.uuid4().hex}"
         self.shop, self.name, self.place, self.command = shop, name, place, command
         self.check = [command[0], "check", "--config", CONFIGURATION_FILE]
         shop.servers.sql("postgres", f"CREATE DATABASE {name}")
         shop.servers.sql(name, place.attempt(command[0], "table").stdout)
 
     def write(self, path: str, text: str) -> Path:
+        assert self.place.root
         file = self.place.root / path.lstrip("/")
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_text(text)
@@ -121,11 +124,11 @@ def expect_notices(file: Path) -> None:
     expect(f"C libraries without a notice in {file.name}", [name for name, words in NOTICES.items() if words not in text], [])
 
 
-def try_archive(shop: Shop, file: Path, empty: Path) -> None:
+def try_archive(shop: Shop, processor: str, file: Path, empty: Path) -> None:
     folder = unpack(file, empty)
     expect_notices(folder / "THIRD-PARTY-NOTICES")
     command = ["/oncegate-events", "run", "--config", CONFIGURATION_FILE]
-    installed = Installed(shop, "from_archive", Place(folder, "/", ENVIRONMENT), command)
+    installed = Installed(shop, Place(folder, "/", ENVIRONMENT, processor), command)
     store = installed.write(DEBIAN_TRUST_STORE, shop.servers.authority)
     installed.main_job()
 
@@ -147,10 +150,10 @@ def try_archive(shop: Shop, file: Path, empty: Path) -> None:
         store.unlink()
 
 
-def try_debian(shop: Shop, file: Path, root: Path) -> None:
-    package = Debian(file, root, "oncegate-events")
+def try_debian(shop: Shop, processor: str, file: Path, root: Path) -> None:
+    package = Debian(file, root, "oncegate-events", processor)
     expect_notices(root / "usr/share/doc/oncegate-events/copyright")
-    installed = Installed(shop, "from_debian", package.place(ENVIRONMENT), package.command)
+    installed = Installed(shop, package.place(ENVIRONMENT), package.command)
     installed.write(DEBIAN_TRUST_STORE, shop.servers.authority)
     installed.main_job()
     package.purge()
@@ -158,10 +161,10 @@ def try_debian(shop: Shop, file: Path, root: Path) -> None:
     expect("program and configuration after the removal", left, [False, True])
 
 
-def try_image(shop: Shop, file: Path, scratch: Path) -> None:
-    image = Image(file, scratch)
+def try_image(shop: Shop, processor: str, file: Path, scratch: Path) -> None:
+    image = Image(file, scratch, processor)
     expect_notices(image.root / "usr/share/doc/oncegate-events/copyright")
-    installed = Installed(shop, "from_image", image.place(ENVIRONMENT), image.command)
+    installed = Installed(shop, image.place(ENVIRONMENT), image.command)
     # One more authority in the image's own bundle.
     installed.write(DEBIAN_TRUST_STORE, (image.root / DEBIAN_TRUST_STORE).read_text() + shop.servers.authority)
     installed.main_job()

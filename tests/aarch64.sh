@@ -1,0 +1,17 @@
+#!/usr/bin/env bash
+# Runs the main cases and the tests of plugins with a gateway for AArch64, under QEMU: `aarch64.sh [PROGRAM]`.
+# Without a program, deploy/release.sh builds it. The tests themselves run on this machine's processor.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+[ -n "${1:-}" ] || deploy/release.sh gateway aarch64
+program=$(realpath -e "${1:-${CARGO_TARGET_DIR:-target}/aarch64-unknown-linux-musl/release/oncegate}")
+
+# The Cortex-A53 has ARMv8.0, the oldest version. A newer instruction would end the program.
+emulated=("$PWD/target/tools/bin/qemu-aarch64" -cpu cortex-a53 "$program")
+"${emulated[@]}" --version
+export ONCEGATE_BIN=$PWD/target/oncegate-under-qemu
+printf '#!/bin/bash\nexec %s "$@"\n' "${emulated[*]@Q}" >"$ONCEGATE_BIN"
+chmod +x "$ONCEGATE_BIN"
+
+# An emulated gateway computes more than it waits.
+ONCEGATE_TESTS_AT_ONCE=1 TESTS_LABEL=aarch64 tests/run.sh --profile aarch64
