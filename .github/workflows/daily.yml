@@ -21,6 +21,7 @@ jobs:
           - advisories
           - api-check
           - test
+          - cases-aarch64
           - upgrade-test
           - neighbours
           - clients
