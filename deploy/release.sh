@@ -68,6 +68,7 @@ case "${1:-gateway} $processor" in
   "gateway $(uname -m)") gateway ;;
   "events $(uname -m)") events ;;
   "gateway aarch64") for_aarch64 --package oncegate --features aws-lc ;;
-  "events aarch64") for_aarch64 --package oncegate-events ;;
+  # The tests of librdkafka's `configure` cannot link GCC's outline atomics with Debian's musl. It would use locks.
+  "events aarch64") CFLAGS=-mno-outline-atomics for_aarch64 --package oncegate-events ;;
   *) echo "usage: release.sh [gateway|events] [aarch64]" >&2 && exit 2 ;;
 esac
