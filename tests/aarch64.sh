@@ -9,8 +9,18 @@ program=$(realpath -e "${1:-${CARGO_TARGET_DIR:-target}/aarch64-unknown-linux-mu
 # The Cortex-A53 has ARMv8.0, the oldest version. A newer instruction would end the program.
 emulated=("$PWD/target/tools/bin/qemu-aarch64" -cpu cortex-a53 "$program")
 "${emulated[@]}" --version
-export ONCEGATE_BIN=$PWD/target/oncegate-under-qemu
-printf '#!/bin/bash\nexec %s "$@"\n' "${emulated[*]@Q}" >"$ONCEGATE_BIN"
+scratch=$(mktemp -d)
+trap 'rm -r "$scratch"' EXIT
+export ONCEGATE_BIN=$scratch/oncegate
+# Emulated, compiling the plugins takes seconds. So the gateways of one run share a cache, as in `make test`.
+cat >"$ONCEGATE_BIN" <<WRAPPER
+#!/bin/bash
+if [ "\${1:-}" = serve ]; then
+  export ONCEGATE_PLUGIN_CACHE__DIRECTORY=\${ONCEGATE_PLUGIN_CACHE__DIRECTORY:-${scratch@Q}/compiled-plugins}
+  export ONCEGATE_PLUGIN_CACHE__SECRET=\${ONCEGATE_PLUGIN_CACHE__SECRET:-of the tests on this machine}
+fi
+exec ${emulated[*]@Q} "\$@"
+WRAPPER
 chmod +x "$ONCEGATE_BIN"
 
 # An emulated gateway computes more than it waits.

@@ -20,6 +20,8 @@ def emulator(processor: str, root: Path | None) -> list[str]:
         return [str(QEMU), *OPTIONS]
     needed = subprocess.run(["ldd", QEMU], check=True, stdout=subprocess.PIPE, text=True).stdout
     libraries = [Path(path) for path in re.findall(r"(/.*) \(0x", needed)]
+    # glibc loads this one later, when a thread ends.
+    libraries.append(QEMU.parents[1] / "lib/libgcc_s.so.1")
     [loader] = [library.name for library in libraries if library.name.startswith("ld-")]
     if not (root / FOLDER).exists():
         (root / FOLDER).mkdir()
