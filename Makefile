@@ -82,7 +82,7 @@ api-check: setup-api
 cases: build-tests
 	@TESTS_LABEL=cases tests/run.sh --test cases
 
-# The main cases and the tests of plugins, with the released gateway for AArch64 under QEMU. With a program that is
+# The main cases and tests with plugins from files, on the released gateway for AArch64 under QEMU. With a program that is
 # there already: make cases-aarch64 AARCH64_PROGRAM=… Last line: `aarch64: N passed, M failed, K skipped`.
 cases-aarch64: setup-aarch64 build-tests
 	@tests/aarch64.sh "$(AARCH64_PROGRAM)"

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the main cases and the tests of plugins with a gateway for AArch64, under QEMU: `aarch64.sh [PROGRAM]`.
+# Runs the main cases and tests with plugins from files with a gateway for AArch64, under QEMU: `aarch64.sh [PROGRAM]`.
 # Without a program, deploy/release.sh builds it. The tests themselves run on this machine's processor.
 set -euo pipefail
 cd "$(dirname "$0")/.."
