@@ -1,9 +1,10 @@
 # A static binary and nothing else: no shell, no package, no other user's file.
 #
+# This is not the released program. It is built without a profile, and on x86-64 takes 15 to 28 % more processor
+# time for a request (docs/operations/performance.md). `make packages` builds the released image.
+#
 #   docker build -f deploy/Dockerfile -t oncegate .
 #   docker run --read-only -v oncegate:/data -v "$PWD/policies:/etc/oncegate:ro" -p 8080:8080 oncegate
-#
-# The image of `make packages` is faster: its program is optimised with a profile, and replaces the first stage.
 #
 # On Alpine the compiler's own target is musl, which links statically and, unlike a static glibc,
 # resolves names without further files.
