@@ -14,8 +14,8 @@ use crate::series::{FIRST, PASS, REPLAY, Series, run_load};
 use crate::trials::Trial;
 
 const REQUESTS: u64 = 1000;
-/// The rarest background commands come once in this time.
-const QUIET: Duration = Duration::from_secs(10);
+/// Background commands come every 1 to 20 seconds. In a shorter time, one more of them changes the result by 2 %.
+const QUIET: Duration = Duration::from_secs(60);
 const IDLE_LIMIT: Limit = Limit::AtMost(5.0);
 /// The argument of the command that marks the end of the count.
 const END: &str = "nothing more is counted";
