@@ -427,6 +427,14 @@ mod tests {
     }
 
     #[test]
+    fn a_character_is_escaped_even_if_no_other_in_its_string_is() {
+        for character in '\0'..='\u{ff}' {
+            let quoted = serde_json::to_string(&format!("a{character}b")).expect("a string");
+            check(&quoted, &quoted);
+        }
+    }
+
+    #[test]
     fn members_are_sorted_by_utf_16() {
         check(
             r#"{"\u20ac":1,"\r":2,"\ufb33":3,"1":4,"\ud83d\ude00":5,"\u0080":6,"\u00f6":7}"#,

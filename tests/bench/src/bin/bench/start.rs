@@ -27,7 +27,7 @@ pub(crate) fn first_answer(trial: &Trial<'_>) -> Result<Vec<Finding>> {
     let setup = Setup { name: "starting", store, sections: COMPILED_BEFORE, ..Setup::default() };
     let gateway = || gateway::start(&setup, upstream.address, trial.scratch);
     let nginx = || nginx::with_lua(upstream.address, redis.port(), &scripts, trial.scratch);
-    // It must not count for the first start.
+    // Runs `init` now, so that its time does not count for the first start.
     defaults::of_init()?;
     let pair = |round| Ok((time_ms(gateway, 2 * round)?, time_ms(nginx, 2 * round + 1)?));
     let pairs: Vec<_> = (0..=trial.rounds).map(pair).collect::<Result<_>>()?;
