@@ -10,10 +10,12 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use hmac::{Hmac, KeyInit, Mac};
+use hmac::{Hmac, KeyInit};
 use http::HeaderName;
 use oncegate_core::{Framer, Key, hex};
-use sha2::{Digest, Sha256};
+use ring::digest::SHA256;
+use ring::hmac::HMAC_SHA256;
+use sha2::Sha256;
 
 use crate::canonical::{JsonError, Pointer};
 use crate::form::Field;
@@ -189,18 +191,20 @@ pub fn resolve_into(
 /// Frames and hashes: SHA-256, or HMAC-SHA-256 with a secret. Use a secret where values are
 /// easy to guess and the digests could be read by others.
 pub fn digest(resolved: &[Resolved], secret: Option<&[u8]>) -> [u8; 32] {
-    match secret {
+    // Parts hold whole bodies. Without SHA instructions, `ring` uses vector instructions, and `sha2` does not.
+    let bytes = match secret {
         None => {
-            let mut hash = Sha256::new();
+            let mut hash = ring::digest::Context::new(&SHA256);
             frame(resolved, |bytes| hash.update(bytes));
-            hash.finalize().into()
+            hash.finish().as_ref().try_into()
         }
         Some(secret) => {
-            let mut mac = hmac_with(secret);
+            let mut mac = ring::hmac::Context::with_key(&ring::hmac::Key::new(HMAC_SHA256, secret));
             frame(resolved, |bytes| mac.update(bytes));
-            mac.finalize().into_bytes().into()
+            mac.sign().as_ref().try_into()
         }
-    }
+    };
+    bytes.expect("SHA-256 has 32 bytes")
 }
 
 /// The key that parts derive: `derived:` and 64 hexadecimal digits. The prefix avoids accidental
@@ -522,6 +526,24 @@ mod tests {
         let plain = digest(&resolved, None);
         assert_ne!(plain, digest(&resolved, Some(b"s1")));
         assert_ne!(digest(&resolved, Some(b"s1")), digest(&resolved, Some(b"s2")));
+    }
+
+    /// Records of 0.3.0 and before hold digests from `sha2` and `hmac`.
+    #[test]
+    fn digests_equal_those_in_stored_records_at_every_block_boundary() {
+        use hmac::Mac as _;
+        use sha2::Digest as _;
+
+        for length in (0..200).chain([1 << 16]) {
+            let resolved = resolve(&[Part::BodyBytes], &post(&"x".repeat(length))).expect("parts");
+            let mut framed = Vec::new();
+            frame(&resolved, |bytes| framed.extend_from_slice(bytes));
+            assert_eq!(digest(&resolved, None), *Sha256::digest(&framed), "{length}");
+
+            let secret = vec![7; length];
+            let keyed = hmac_with(&secret).chain_update(&framed).finalize().into_bytes();
+            assert_eq!(digest(&resolved, Some(&secret)), *keyed, "{length}");
+        }
     }
 
     #[test]
