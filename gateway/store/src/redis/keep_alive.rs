@@ -11,10 +11,10 @@ use tokio::time::sleep;
 
 use super::read_counter::ReadCounter;
 
-/// A connection that has been idle for this long sends a command.
-pub(super) const IDLE_MAX: Duration = Duration::from_secs(4);
+/// A connection that has been idle for this long sends a command. The manual allows timeouts from 10 seconds.
+pub(super) const IDLE_MAX: Duration = Duration::from_secs(7);
 /// How often a connection is looked at in that time. It may be idle for one such interval longer.
-const CHECKS: u32 = 4;
+const CHECKS: u32 = 7;
 
 /// Sends a command whenever the connection is idle. Never returns.
 pub(super) async fn keep_alive(mut connection: MultiplexedConnection, read_counter: ReadCounter) {

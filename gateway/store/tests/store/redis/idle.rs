@@ -19,7 +19,7 @@ fn connections(server: &RedisServer) -> Vec<String> {
 
 #[tokio::test]
 async fn no_connection_is_idle_for_long_enough_to_be_closed() {
-    let server = RedisServer::builder().config("timeout", "7").start();
+    let server = RedisServer::builder().config("timeout", "10").start();
     // Calls use the first connection of their runtime, so this one gets none.
     let config = RedisConfig { runtimes: vec![Handle::current()], ..redis_config(&server) };
     let store = redis_store(config).await;
