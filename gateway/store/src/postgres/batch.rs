@@ -23,9 +23,9 @@ const QUEUED_CALLS_MAX: usize = 65_536;
 const BATCH_CALLS_MAX: usize = 256;
 /// A batch takes no further call once its values have this size.
 const BATCH_BYTES_MAX: usize = 1 << 20;
-/// After this time the next batch goes to another connection, without waiting for the one under way. With
-/// 2 ms, batches are smaller at full load, and PostgreSQL needs about an eighth more processor time.
-const OVERTAKE_AFTER: Duration = Duration::from_millis(20);
+/// After this time the next batch goes to another connection, without waiting for the one under way. Slow
+/// commits then overlap. With 2 ms, PostgreSQL needs about an eighth more processor time for the smaller batches.
+const OVERTAKE_AFTER: Duration = Duration::from_millis(5);
 
 /// A row after a call.
 #[derive(Debug)]
