@@ -1,11 +1,15 @@
-// A disk that takes 300 ms to confirm what was written, for the program that this is loaded into.
+// A disk that takes DELAY_MS longer to confirm what was written, for the program that this is loaded into.
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <unistd.h>
 
+#ifndef DELAY_MS
+#define DELAY_MS 300
+#endif
+
 static int slowly(const char *name, int file) {
     int (*confirm)(int) = (int (*)(int))dlsym(RTLD_NEXT, name);
-    usleep(300 * 1000);
+    usleep(DELAY_MS * 1000);
     return confirm(file);
 }
 

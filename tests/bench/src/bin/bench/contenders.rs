@@ -182,6 +182,7 @@ impl Contenders {
             Contender::GatewayPostgres => {
                 let server = self.postgres.insert(Postgres::with_default_sizes());
                 println!("PostgreSQL {}", server.sql("SHOW server_version"));
+                postgres::recycle_log_files(server);
                 let url = server.url("postgres");
                 self.gateway(who, &url, "")?
             }

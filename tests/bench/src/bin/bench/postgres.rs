@@ -23,6 +23,9 @@ const COUNTED: f64 = 1000.0;
 /// For how long the calls of an idle gateway are counted.
 const QUIET: Duration = Duration::from_secs(3);
 
+/// Files of 16 MiB, enough for the turns of one run.
+const LOG_FILES: u32 = 30;
+
 const LARGE_ROWS: f64 = 5_000_000.0;
 const ROWS_STEP: u64 = 250_000;
 /// Requests of a turn.
@@ -44,6 +47,17 @@ pub(crate) struct Site {
 pub(crate) fn cpu(server: &Postgres) -> Duration {
     let pid = server.process().id();
     tree(pid).into_iter().map(cpu_of).sum::<Duration>() + cpu_of_reaped(pid)
+}
+
+/// Gives a new server files for its write-ahead log to reuse, as a server has after its first checkpoint. Creating
+/// one holds up all commits.
+pub(crate) fn recycle_log_files(server: &Postgres) {
+    // Without a write in between, a switch does nothing.
+    server.sql(&format!(
+        "SELECT pg_logical_emit_message(false, 'bench', ''), pg_switch_wal() \
+         FROM generate_series(1, {LOG_FILES})"
+    ));
+    server.sql("CHECKPOINT");
 }
 
 /// Requests are sent one by one, so that they share no statement.
