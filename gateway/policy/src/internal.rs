@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 pub use crate::comparison::{BodyComparison, BodyComparisons, Comparison};
+pub use crate::coverage::{Coverage, GuardedWrites, Handling, RouteOutline, parse_match};
 pub use crate::guard::record_lifetime;
 pub use crate::load::{load_any as load, load_any_policy_set as load_policy_set};
 pub use crate::plugin::PluginCode;

@@ -20,6 +20,7 @@ pub mod auth;
 mod comparison;
 mod contract;
 mod control_group;
+mod coverage;
 mod deprecated;
 mod document;
 mod edition;

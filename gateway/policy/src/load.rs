@@ -181,7 +181,7 @@ fn policy_set(
         Err(problems) => return Err(problems.with_watched(watched)),
     };
     let matcher = Matcher::new(routes.iter().map(|route: &Route| &route.matcher));
-    let variants = Variants::new(routes.iter().map(Route::matcher_and_guard));
+    let variants = Variants::new(routes.iter().map(Route::matcher_and_variants));
     let routes = routes.into_iter().map(Arc::new).collect();
     Ok(PolicySet {
         upstreams,

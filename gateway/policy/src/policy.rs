@@ -138,8 +138,8 @@ impl Route {
         self.guard.as_ref().filter(|_| !SAFE_METHODS.contains(&method))
     }
 
-    pub(crate) fn matcher_and_guard(&self) -> (&RouteMatch, Option<&Guard>) {
-        (&self.matcher, self.guard.as_ref())
+    pub(crate) fn matcher_and_variants(&self) -> (&RouteMatch, bool) {
+        (&self.matcher, self.guard.as_ref().is_some_and(|guard| guard.matches_variants))
     }
 
     /// The current key rule. `None` for an unguarded route.

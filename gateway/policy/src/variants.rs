@@ -3,7 +3,6 @@
 //!
 //! Such a route takes only requests that would have no route, or a less specific one.
 
-use crate::guard::Guard;
 use crate::matcher::{Matcher, RouteMatch};
 use crate::method::SAFE_METHODS;
 use crate::pattern::{PathPattern, Segment};
@@ -17,13 +16,11 @@ pub(crate) struct Variants {
 }
 
 impl Variants {
-    /// `routes` gives each route's matcher and guard.
-    pub(crate) fn new<'r>(
-        routes: impl Iterator<Item = (&'r RouteMatch, Option<&'r Guard>)>,
-    ) -> Self {
+    /// `routes` gives each route's matcher, and whether it has the setting.
+    pub(crate) fn new<'r>(routes: impl Iterator<Item = (&'r RouteMatch, bool)>) -> Self {
         let (folded, routes): (Vec<RouteMatch>, _) = routes
             .enumerate()
-            .filter(|(_, (_, guard))| guard.is_some_and(|guard| guard.matches_variants))
+            .filter(|(_, (_, has_variants))| *has_variants)
             .map(|(index, (matcher, _))| {
                 let folded = RouteMatch { path: matcher.path.in_lower_case(), ..matcher.clone() };
                 (folded, (index, fixed_segments(&matcher.path)))

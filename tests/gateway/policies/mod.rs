@@ -7,6 +7,7 @@ mod init;
 mod lifetime;
 mod openapi;
 mod reload;
+mod removed_guards;
 mod restart;
 mod shadow;
 

@@ -373,6 +373,11 @@ impl Gateway {
         self.child.kill();
     }
 
+    /// SIGHUP, without waiting.
+    pub fn hang_up(&self) {
+        self.child.signal(Signal::SIGHUP);
+    }
+
     /// SIGTERM, without waiting.
     pub fn ask_to_stop(&self) {
         self.child.signal(Signal::SIGTERM);

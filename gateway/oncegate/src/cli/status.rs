@@ -158,7 +158,8 @@ fn print_reload(out: &mut dyn Write, reload: &Value) -> std::io::Result<()> {
     match reload["ok"] == true {
         true => writeln!(out, "reload       {at}: applied, generation {}", reload["generation"])?,
         false => {
-            writeln!(out, "reload       {at}: refused, the old policies keep serving")?;
+            let result = if reload["waits_until"].is_null() { "refused" } else { "waits" };
+            writeln!(out, "reload       {at}: {result}, the old policies keep serving")?;
             text(&reload["error"])
                 .lines()
                 .try_for_each(|why| writeln!(out, "             {why}"))?;

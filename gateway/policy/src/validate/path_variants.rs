@@ -26,7 +26,7 @@ pub(super) fn warn(routes: &[CheckedRoute], report: &Report) {
     let known: Vec<(&CheckedRoute, &Route)> =
         routes.iter().filter_map(|checked| Some((checked, checked.route.as_ref()?))).collect();
     let matcher = Matcher::new(known.iter().map(|(_, route)| &route.matcher));
-    let loose = Variants::new(known.iter().map(|(_, route)| route.matcher_and_guard()));
+    let loose = Variants::new(known.iter().map(|(_, route)| route.matcher_and_variants()));
     let mut gaps: BTreeMap<usize, Vec<Gap<'_>>> = BTreeMap::new();
     for (checked, guarded) in known.iter().filter(|(_, route)| route.guard.is_some()) {
         let host = guarded.matcher.host.as_deref().unwrap_or("");

@@ -89,6 +89,7 @@ fn report_json(report: &ReloadReport) -> Value {
         "ok": report.error.is_none(),
         "generation": report.generation,
         "error": report.error,
+        "waits_until": report.waits_until.map(format_time),
         "needs_restart": report.needs_restart,
         "notes": report.notes,
     })

@@ -2,6 +2,9 @@
 //! swapped in atomically. After an error the old generation keeps serving, and the log, a metric and
 //! the admin API report it. If new plugins fail on real requests, the last good generation is restored
 //! (`rollback_watch`). A reload whose plugins cannot be downloaded is retried with a growing delay.
+//!
+//! The watcher also sees files that are still being written. So if a change that it found removes a guard,
+//! that change waits for [`REMOVAL_DELAY`], and is dropped if the files change again.
 
 use std::path::PathBuf;
 use std::pin::pin;
@@ -10,8 +13,8 @@ use std::time::{Duration, SystemTime};
 
 use oncegate_core::internal::backoff::Backoff;
 use oncegate_plugin_host::Host;
-use oncegate_policy::internal::{StoreAddress, store_address};
-use oncegate_policy::{LoadedConfig, Problems, Settings, Source, Watcher};
+use oncegate_policy::internal::{GuardedWrites, StoreAddress, store_address};
+use oncegate_policy::{LoadedConfig, Settings, Source, Watcher};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
@@ -19,7 +22,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::exchange::gateway::{Gateway, ReloadReport};
 use crate::rules::downloads::{DownloadFailure, Downloads};
-use crate::rules::epoch;
+use crate::rules::epoch::removed::GuardReview;
+use crate::rules::epoch::{self, format_time};
 use crate::rules::generation::Generation;
 use crate::rules::rollback_watch::RollbackWatch;
 
@@ -28,6 +32,9 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// The delay before a failed download is retried. It doubles with each failure in a row.
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
+
+/// How long the routes must stand unchanged before the watcher removes a guard.
+const REMOVAL_DELAY: Duration = Duration::from_secs(30);
 
 /// The policy files. Watching begins before they are first loaded.
 pub struct WatchedFiles {
@@ -52,11 +59,37 @@ pub(crate) struct Reloader {
     rollback_watch: Option<RollbackWatch>,
     /// The highest generation number so far. After a rollback, a lower one serves.
     latest: u64,
+    /// Set while the files on disk would remove a guard.
+    waiting: Option<Waiting>,
+}
+
+/// What has caused a reload.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Cause {
+    /// The files have changed, and may be half written.
+    Watcher,
+    /// `oncegate reload` or SIGHUP.
+    Operator,
+    /// The files have stood unchanged for [`REMOVAL_DELAY`].
+    DelayOver,
+}
+
+/// New policies that are compiled, and do not serve yet.
+struct Change {
+    generation: Generation,
+    needs_restart: Vec<&'static str>,
+}
+
+/// A change that is held back. It is kept, and not read again: by then a writer may have begun anew.
+struct Waiting {
+    change: Change,
+    /// The end of the wait, by both clocks.
+    until: (Instant, SystemTime),
 }
 
 /// How one attempt to reload ended.
 enum ReloadResult {
-    /// The policies were applied or refused.
+    /// The policies were applied, refused or held back.
     Done(ReloadReport),
     /// A download failed, and may succeed later.
     Retry(ReloadReport),
@@ -88,6 +121,7 @@ impl Reloader {
             requests,
             rollback_watch: None,
             latest,
+            waiting: None,
         }
     }
 
@@ -95,23 +129,32 @@ impl Reloader {
     pub(crate) async fn run(mut self, stop: CancellationToken) {
         let mut hangup = signal(SignalKind::hangup()).ok();
         let (mut retry_at, mut backoff) = (None, BACKOFF);
+        let mut cause = Cause::Watcher;
         loop {
-            let reply = tokio::select! {
+            let waits_until = self.waiting.as_ref().map(|waiting| waiting.until.0);
+            let reply;
+            (cause, reply) = tokio::select! {
                 () = stop.cancelled() => return,
                 () = tokio::time::sleep(CHECK_EVERY), if self.rollback_watch.is_some() => {
                     self.check_rollback().await;
                     continue;
                 }
-                () = sleep_until(retry_at.unwrap_or_else(Instant::now)), if retry_at.is_some() => None,
+                () = sleep_until(waits_until.unwrap_or_else(Instant::now)), if waits_until.is_some() => {
+                    if let Some(waiting) = self.waiting.take() {
+                        self.decide(waiting.change, Cause::DelayOver).await;
+                    }
+                    continue;
+                }
+                () = sleep_until(retry_at.unwrap_or_else(Instant::now)), if retry_at.is_some() => (cause, None),
                 change = self.watched.changed.recv() => match change {
-                    Some(()) => None,
+                    Some(()) => (Cause::Watcher, None),
                     None => return,
                 },
-                Some(()) = async { hangup.as_mut()?.recv().await } => None,
-                Some(reply) = self.requests.recv() => Some(reply),
+                Some(()) = async { hangup.as_mut()?.recv().await } => (Cause::Operator, None),
+                Some(reply) = self.requests.recv() => (Cause::Operator, Some(reply)),
             };
             let report = loop {
-                match self.reload(&stop, backoff.delay()).await {
+                match self.reload(cause, &stop, backoff.delay()).await {
                     ReloadResult::Done(report) => {
                         (retry_at, backoff) = (None, BACKOFF);
                         break report;
@@ -130,7 +173,12 @@ impl Reloader {
         }
     }
 
-    async fn reload(&mut self, stop: &CancellationToken, retry_delay: Duration) -> ReloadResult {
+    async fn reload(
+        &mut self,
+        cause: Cause,
+        stop: &CancellationToken,
+        retry_delay: Duration,
+    ) -> ReloadResult {
         let source = self.watched.source.clone();
         // Reading files blocks; traffic must not wait for a slow disk.
         let loaded =
@@ -159,7 +207,14 @@ impl Reloader {
         self.watch(loaded.policy.files.clone());
         match self.download(&loaded, stop).await {
             Ok(Ok(downloads)) => {
-                ReloadResult::Done(self.apply(loaded, downloads, needs_restart).await)
+                let compiled =
+                    Generation::compile(self.latest + 1, &self.host, loaded, downloads).await;
+                ReloadResult::Done(match compiled {
+                    Ok(generation) => {
+                        self.decide(Change { generation, needs_restart }, cause).await
+                    }
+                    Err(problems) => self.reject(problems.to_string()),
+                })
             }
             Ok(Err(DownloadFailure { problems, is_temporary: true })) => {
                 let delay = humantime::format_duration(retry_delay);
@@ -194,65 +249,92 @@ impl Reloader {
         }
     }
 
-    /// Builds and reviews the next generation, and lets it serve.
-    async fn apply(
-        &mut self,
-        loaded: LoadedConfig,
-        downloads: Downloads,
-        needs_restart: Vec<&'static str>,
-    ) -> ReloadReport {
-        let number = self.latest + 1;
-        let serving = self.gateway.generation.load_full();
-        match self.build_and_review(number, loaded, downloads, &serving).await {
-            Ok((mut generation, notes)) => {
-                generation.inherit_cache(&serving);
-                for note in &notes {
-                    tracing::warn!(note, "policy");
-                }
-                tracing::info!(generation = number, ?needs_restart, "policies reloaded");
-                if !needs_restart.is_empty() {
-                    let sections = needs_restart.join(", ");
-                    tracing::warn!(sections, "changed settings are not in use until a restart");
-                }
-                // Publish the report first, so that it exists when the new generation is visible.
-                let at = SystemTime::now();
-                let report =
-                    ReloadReport { at, error: None, generation: number, needs_restart, notes };
-                self.gateway.remember_reload(report.clone());
-                self.gateway.upstream.adopt(&generation.policy);
-                let generation = Arc::new(generation);
-                let running = self.rollback_watch.take();
-                self.rollback_watch =
-                    Some(RollbackWatch::begin(running, serving, Arc::clone(&generation)));
-                self.gateway.generation.store(generation);
-                self.gateway.fleet.receipts.policy_changed().await;
-                self.gateway.fleet.membership.changed.notify_one();
-                self.gateway.metrics.generation.set(number);
-                self.gateway.metrics.reloaded("applied");
-                self.latest = number;
-                report
-            }
+    /// Reviews a change, and then applies it, refuses it or holds it back.
+    async fn decide(&mut self, change: Change, cause: Cause) -> ReloadReport {
+        let gateway = Arc::clone(&self.gateway);
+        let comparing = async move {
+            let (serving, next) = (gateway.generation.load_full(), &change.generation);
+            let (history, now) = (&gateway.fleet.history, SystemTime::now());
+            let keys = epoch::review::of_keys(&serving, next, now);
+            let keys = keys.and(history.review_returning_routes(&serving, next).await);
+            let guards =
+                history.removed_guards.load().review(&serving.coverage, &next.coverage, now);
+            (change, keys, guards)
+        };
+        let (change, keys, guards) = self.gateway.blocking_pool.run(comparing).await;
+        match keys.accepted() {
             Err(problems) => self.reject(problems.to_string()),
+            Ok(_) if cause == Cause::Watcher && !guards.exposed.is_empty() => {
+                self.hold_back(change, &guards.exposed)
+            }
+            Ok(notes) => self.apply(change, notes, guards).await,
         }
     }
 
-    /// Builds the next generation. Also returns the notes of its review.
-    async fn build_and_review(
-        &self,
-        number: u64,
-        loaded: LoadedConfig,
-        downloads: Downloads,
-        serving: &Arc<Generation>,
-    ) -> Result<(Generation, Vec<String>), Problems> {
-        let next = Generation::compile(number, &self.host, loaded, downloads).await?;
-        let (gateway, serving) = (Arc::clone(&self.gateway), Arc::clone(serving));
-        let comparing = async move {
-            let review = epoch::review::review(&serving, &next, SystemTime::now());
-            let returning = gateway.fleet.history.review_returning_routes(&serving, &next).await;
-            (next, review.and(returning))
+    fn hold_back(&mut self, change: Change, exposed: &[GuardedWrites]) -> ReloadReport {
+        // Other watched files, such as a key set, may be rewritten all the time.
+        let routes = &change.generation.policy.routes;
+        let until = match self.waiting.take() {
+            Some(earlier) if earlier.change.generation.policy.routes == *routes => earlier.until,
+            Some(_) | None => (Instant::now() + REMOVAL_DELAY, SystemTime::now() + REMOVAL_DELAY),
         };
-        let (next, review) = self.gateway.blocking_pool.run(comparing).await;
-        Ok((next, review.accepted()?))
+        self.waiting = Some(Waiting { change, until });
+        let lost = |writes: &GuardedWrites| {
+            format!("route `{}`: `{writes}` would lose its guard\n", writes.operation)
+        };
+        let why = format!(
+            "{}The files may be half written, so this change waits until {}. To apply it now, run `oncegate reload`",
+            exposed.iter().map(lost).collect::<String>(),
+            format_time(until.1)
+        );
+        self.gateway.metrics.reloaded("held-back");
+        tracing::warn!(why, "reload waits; the old policies keep serving");
+        self.record_not_applied(why, Some(until.1))
+    }
+
+    /// Lets the new generation serve.
+    async fn apply(
+        &mut self,
+        change: Change,
+        mut notes: Vec<String>,
+        guards: GuardReview,
+    ) -> ReloadReport {
+        let Change { mut generation, needs_restart } = change;
+        let (number, at) = (generation.number, SystemTime::now());
+        let serving = self.gateway.generation.load_full();
+        generation.since = at;
+        generation.inherit_cache(&serving);
+        notes.extend(guards.notes);
+        for note in &notes {
+            tracing::warn!(note, "policy");
+        }
+        tracing::info!(generation = number, ?needs_restart, "policies reloaded");
+        if !needs_restart.is_empty() {
+            let sections = needs_restart.join(", ");
+            tracing::warn!(sections, "changed settings are not in use until a restart");
+        }
+        // Publish the report first, so that it exists when the new generation is visible.
+        let report = ReloadReport {
+            at,
+            error: None,
+            waits_until: None,
+            generation: number,
+            needs_restart,
+            notes,
+        };
+        self.gateway.remember_reload(report.clone());
+        self.gateway.fleet.history.removed_guards.store(Arc::new(guards.removed));
+        self.gateway.upstream.adopt(&generation.policy);
+        let generation = Arc::new(generation);
+        let running = self.rollback_watch.take();
+        self.rollback_watch = Some(RollbackWatch::begin(running, serving, Arc::clone(&generation)));
+        self.gateway.generation.store(generation);
+        self.gateway.fleet.receipts.policy_changed().await;
+        self.gateway.fleet.membership.changed.notify_one();
+        self.gateway.metrics.generation.set(number);
+        self.gateway.metrics.reloaded("applied");
+        (self.latest, self.waiting) = (number, None);
+        report
     }
 
     /// Rolls the policies back when the plugins of the new ones fail.
@@ -297,7 +379,7 @@ impl Reloader {
                 error
             }
         };
-        self.record_failure(error);
+        self.record_not_applied(error, None);
     }
 
     fn watch(&mut self, files: Vec<PathBuf>) {
@@ -306,7 +388,8 @@ impl Reloader {
         }
     }
 
-    fn reject(&self, error: String) -> ReloadReport {
+    fn reject(&mut self, error: String) -> ReloadReport {
+        self.waiting = None;
         let serving = self.gateway.generation.load().number;
         self.gateway.metrics.reloaded("refused");
         tracing::error!(
@@ -314,13 +397,14 @@ impl Reloader {
             error,
             "reload refused; the old policies keep serving"
         );
-        self.record_failure(error)
+        self.record_not_applied(error, None)
     }
 
-    fn record_failure(&self, error: String) -> ReloadReport {
+    fn record_not_applied(&self, error: String, waits_until: Option<SystemTime>) -> ReloadReport {
         let report = ReloadReport {
             at: SystemTime::now(),
             error: Some(error),
+            waits_until,
             generation: self.gateway.generation.load().number,
             needs_restart: Vec::new(),
             notes: Vec::new(),

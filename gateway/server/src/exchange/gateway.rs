@@ -46,8 +46,10 @@ use crate::telemetry::traces::Traces;
 pub(crate) struct ReloadReport {
     /// When the reload was attempted.
     pub(crate) at: SystemTime,
-    /// All reasons for a refusal. `None` if the reload was applied or changed nothing.
+    /// All reasons for a refusal or a wait. `None` if the reload was applied or changed nothing.
     pub(crate) error: Option<String>,
+    /// When a change that is held back will be applied.
+    pub(crate) waits_until: Option<SystemTime>,
     /// The generation that serves after it.
     pub(crate) generation: u64,
     /// The changed sections that need a restart.

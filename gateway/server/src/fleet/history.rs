@@ -17,6 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, SystemTime};
 
+use arc_swap::ArcSwap;
 use oncegate_policy::{Problem, Problems};
 use oncegate_store::{Error, ScanFilter};
 use tokio::sync::Mutex;
@@ -29,6 +30,7 @@ use super::membership::Membership;
 use super::unknown::UnknownOutcomes;
 use crate::base::{clock, periodic};
 use crate::rules::epoch::format_time;
+use crate::rules::epoch::removed::RemovedGuards;
 use crate::rules::epoch::review::Review;
 use crate::rules::epoch::stored::{self, secrets_of};
 use crate::rules::generation::Generation;
@@ -55,6 +57,8 @@ pub(crate) struct History {
     handle: Arc<Handle>,
     membership: Arc<Membership>,
     unknown: Arc<UnknownOutcomes>,
+    /// The guards that recent changes have removed.
+    pub(crate) removed_guards: ArcSwap<RemovedGuards>,
     /// Warnings for `/status`.
     notices: std::sync::Mutex<Vec<String>>,
     /// Whether the start was reviewed against the history. Nothing is written before that, or the
@@ -77,6 +81,7 @@ impl History {
             handle,
             membership,
             unknown,
+            removed_guards: ArcSwap::default(),
             notices,
             compared,
             former_secret_serves,

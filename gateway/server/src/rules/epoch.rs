@@ -8,6 +8,7 @@
 mod advice;
 mod previous;
 pub(crate) mod register;
+pub(crate) mod removed;
 pub(crate) mod review;
 pub(crate) mod rollback;
 pub(crate) mod stored;

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use oncegate_config::bounded::COMPONENT_BYTES_MAX;
 use oncegate_http::upstream::check;
 use oncegate_plugin_host::{Host, LoadError, Plugin, PluginSource, Wasi};
-use oncegate_policy::internal::PluginCode;
+use oncegate_policy::internal::{Coverage, PluginCode};
 use oncegate_policy::settings::{FormerFingerprintSecret, Secrets};
 use oncegate_policy::{
     Guard, LoadedConfig, PluginSpec, PolicySet, Problem, Problems, Recording, Route,
@@ -33,6 +33,8 @@ pub struct Generation {
     pub(crate) number: u64,
     pub(crate) since: SystemTime,
     pub(crate) policy: PolicySet,
+    /// Which requests the policy guards.
+    pub(crate) coverage: Coverage,
     /// Part of every identity.
     pub(crate) namespace: String,
     /// Secret for fingerprints and derived keys, if one is configured.
@@ -138,6 +140,7 @@ impl Generation {
             number,
             since: SystemTime::now(),
             namespace: loaded.settings.store.namespace,
+            coverage: Coverage::of(&loaded.policy),
             policy: loaded.policy,
             fingerprint_secret,
             former_secret,

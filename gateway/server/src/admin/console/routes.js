@@ -73,8 +73,9 @@ function protection(mode, level) {
 function lastReload(last) {
   if (!last) return null;
   if (!last.ok) {
+    const lead = last.waits_until ? "A saved change would remove a guard." : `The last reload was refused ${relative(last.at)}.`;
     return notice("bad",
-      el("p", {}, el("strong", {}, `The last reload was refused ${relative(last.at)}.`), " The former policies still serve."),
+      el("p", {}, el("strong", {}, lead), " The former policies still serve."),
       el("pre", {}, last.error));
   }
   const restart = last.needs_restart.length > 0 && el("p", {}, `These settings need a restart: ${last.needs_restart.join(", ")}.`);

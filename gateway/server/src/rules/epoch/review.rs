@@ -11,6 +11,7 @@ use oncegate_policy::{Guard, OldKeys, Overlap, Problem, Problems, Route};
 
 use super::advice::advice;
 use super::previous::{PreviousOverlap, PreviousRoute, PreviousRoutes};
+use super::removed::RemovedGuards;
 use super::{Epoch, ended_overlaps, format_time, guarded, of_old};
 use crate::rules::generation::Generation;
 
@@ -49,6 +50,15 @@ impl Review {
 
 /// Compares two generations, route by route.
 pub fn review(before: &Generation, after: &Generation, now: SystemTime) -> Review {
+    let mut review = of_keys(before, after, now);
+    review
+        .notes
+        .extend(RemovedGuards::default().review(&before.coverage, &after.coverage, now).notes);
+    review
+}
+
+/// The part of [`review`] about the routes that are guarded afterwards.
+pub(crate) fn of_keys(before: &Generation, after: &Generation, now: SystemTime) -> Review {
     compare(before, after, Trigger::Reload, now)
 }
 
