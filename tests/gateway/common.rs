@@ -123,3 +123,10 @@ pub(crate) fn observed(id: &str, upstream: &Upstream, summary: &str) {
     let duplicates = runs.saturating_sub(1);
     println!("observed {id}: executions={runs} duplicates={duplicates} stuck=0; {summary}");
 }
+
+/// The operation and the code of each warning about a route.
+pub(crate) async fn route_warnings(gateway: &Gateway) -> Vec<String> {
+    let status = gateway.status().await;
+    let all = status["route_warnings"].as_array().expect("a list").iter();
+    all.map(|it| format!("{} {}", it["operation"], it["code"]).replace('"', "")).collect()
+}

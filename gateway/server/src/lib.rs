@@ -34,4 +34,6 @@ pub use self::telemetry::decision::DecisionLine;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::app::open_any_side as open_side;
+    pub use crate::rules::epoch::other_store::other_store_note;
+    pub use crate::rules::epoch::removed::removed_guards;
 }

@@ -6,6 +6,8 @@ use oncegate_test_support::world::{KEY, payment};
 use oncegate_test_support::{Gateway, Policy, Request, Route, StoreKind, Upstream, World};
 use serde_json::json;
 
+use crate::common::route_warnings;
+
 /// As the runbook gives it.
 const WRITES_MIN: usize = 20;
 const LOGGED: &str = "has protected none of its last";
@@ -24,13 +26,6 @@ async fn repeat(gateway: &Gateway, times: usize, request: &Request) {
     }
 }
 
-/// The operation and the code of each warning.
-async fn warnings(gateway: &Gateway) -> Vec<String> {
-    let status = gateway.status().await;
-    let all = status["route_warnings"].as_array().expect("a list").iter();
-    all.map(|it| format!("{} {}", it["operation"], it["code"]).replace('"', "")).collect()
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_log_and_status_say_it_once_and_one_protected_write_ends_it() {
     let policy =
@@ -38,7 +33,7 @@ async fn the_log_and_status_say_it_once_and_one_protected_write_ends_it() {
     let world = World::start(StoreKind::Embedded, policy).await;
     let (gateway, keyless) = (&world.gateway, Request::post(PAYMENTS).json("{}"));
     repeat(gateway, WRITES_MIN - 1, &keyless).await;
-    assert_eq!(warnings(gateway).await, [""; 0]);
+    assert_eq!(route_warnings(gateway).await, [""; 0]);
 
     // Nobody has to ask for the log to say it.
     repeat(gateway, 1, &keyless).await;
@@ -52,7 +47,7 @@ async fn the_log_and_status_say_it_once_and_one_protected_write_ends_it() {
 
     gateway.send(payment(KEY)).await.is_fresh(201);
     repeat(gateway, WRITES_MIN, &keyless).await;
-    assert_eq!(warnings(gateway).await, [""; 0]);
+    assert_eq!(route_warnings(gateway).await, [""; 0]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -86,7 +81,7 @@ async fn each_cause_is_named() {
         "put unlisted-method",
         "forms no-form",
     ];
-    assert_eq!(warnings(&world.gateway).await, expected);
+    assert_eq!(route_warnings(&world.gateway).await, expected);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -112,7 +107,7 @@ async fn reads_and_deliberate_exceptions_raise_no_warning() {
         repeat(&world.gateway, WRITES_MIN, &request).await;
     }
     assert_eq!(world.upstream.runs(), 6 * WRITES_MIN);
-    assert_eq!(warnings(&world.gateway).await, [""; 0]);
+    assert_eq!(route_warnings(&world.gateway).await, [""; 0]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -135,10 +130,13 @@ async fn an_unlisted_call_is_a_missed_write_but_a_listing_or_an_exempt_call_is_n
     };
     calls("/agent", "GetTask").await;
     calls("/tools", "tools/list").await;
-    assert_eq!(warnings(&world.gateway).await, [""; 0]);
+    assert_eq!(route_warnings(&world.gateway).await, [""; 0]);
     calls("/agent", "SendMessage").await;
     calls("/tools", "tools/call").await;
-    assert_eq!(warnings(&world.gateway).await, ["agent unlisted-call", "tools unlisted-call"]);
+    assert_eq!(
+        route_warnings(&world.gateway).await,
+        ["agent unlisted-call", "tools unlisted-call"]
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -149,7 +147,7 @@ async fn a_reload_begins_a_new_count() {
     let only_put = format!("{{ methods = [\"PUT\"], path = {PAYMENTS:?} }}");
     gateway.reload(Policy::payments_with(&world.upstream, "match", &only_put)).await;
     repeat(gateway, WRITES_MIN, &payment(KEY)).await;
-    assert_eq!(warnings(gateway).await, ["create-payment unlisted-method"]);
+    assert_eq!(route_warnings(gateway).await, ["create-payment unlisted-method"]);
     gateway.reload(usual).await;
-    assert_eq!(warnings(gateway).await, [""; 0]);
+    assert_eq!(route_warnings(gateway).await, [""; 0]);
 }

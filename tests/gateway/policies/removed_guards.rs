@@ -2,12 +2,16 @@
 
 use std::fmt::Display;
 
+use oncegate_test_support::gateway::Launch;
 use oncegate_test_support::operator::command;
 use oncegate_test_support::policy::{OPERATION, PAYMENTS};
 use oncegate_test_support::wait::until;
 use oncegate_test_support::world::KEY;
-use oncegate_test_support::{Gateway, Policy, Route, StoreKind, Upstream, World};
+use oncegate_test_support::{Gateway, Policy, Route, Store, StoreKind, Upstream, World, case};
 
+use crate::common::{oncegate, route_warnings, text};
+
+const REMOVED: [&str; 1] = ["create-payment guard-removed"];
 const NAMED: &str = "`POST /v1/payments` is no longer guarded";
 
 fn unguarded(upstream: &Upstream) -> Policy {
@@ -115,7 +119,7 @@ async fn shadow_mode_applies_at_once() {
     let shadow = Policy::payments_with(&world.upstream, "mode", "\"shadow\"");
     save_and_see_it_apply(&world.gateway, shadow).await;
     world.gateway.until_logged(NAMED).await;
-    assert_eq!(world.gateway.status().await["route_warnings"], serde_json::json!([]));
+    assert_eq!(route_warnings(&world.gateway).await, [""; 0]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -126,4 +130,88 @@ async fn a_route_that_disappears_and_returns_without_its_key_is_held_back() {
     let half = other().route(Route::open(OPERATION, &["POST"], PAYMENTS));
     save_and_see_it_wait(&world.gateway, half).await;
     assert_eq!((world.pay(KEY).await.status, world.upstream.runs()), (404, 0));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn status_names_a_mistyped_path_across_reloads_until_it_is_corrected() {
+    let world = guarded_world().await;
+    let (gateway, mistyped) = (&world.gateway, guarding(&world.upstream, "/v1/payment"));
+    save_and_see_it_wait(gateway, &mistyped).await;
+    assert_eq!(command(gateway, &["reload"], &["--by", "test"]).code, Some(0));
+    save_and_see_it_apply(gateway, mistyped.route(Route::guarded("other", "/other"))).await;
+    let status = command(gateway, &["status"], &[]).out;
+    assert!(status.contains(&format!("warning      {OPERATION}: {NAMED}")), "{status}");
+
+    let corrected = guarding(&world.upstream, PAYMENTS).route(Route::guarded("other", "/other"));
+    save_and_see_it_apply(gateway, corrected).await;
+    assert_eq!(route_warnings(gateway).await, [""; 0]);
+}
+
+case!(on all,
+    async fn a_restart_with_a_mistyped_path_serves_and_names_the_lost_guard(store) {
+        let (upstream, store) = (Upstream::start().await, Store::start(store));
+        for path in [PAYMENTS, "/v1/payment", "/v1/payment", PAYMENTS] {
+            let gateway = Gateway::start(&store, guarding(&upstream, path)).await;
+            if path == PAYMENTS {
+                assert_eq!(route_warnings(&gateway).await, [""; 0]);
+            } else {
+                assert_eq!(route_warnings(&gateway).await, REMOVED);
+                gateway.until_logged(NAMED).await;
+            }
+            assert!(gateway.terminate().await.success());
+        }
+    }
+);
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_guards_of_another_service_on_the_store_are_not_missed() {
+    let (payments, other, store) =
+        (Upstream::start().await, Upstream::start().await, Store::redis());
+    let _payments = Gateway::start(&store, guarding(&payments, PAYMENTS)).await;
+    let other =
+        Gateway::start(&store, unguarded(&other).route(Route::guarded("ship", "/ship"))).await;
+    assert_eq!(route_warnings(&other).await, [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn check_names_a_lost_guard_against_files_a_gateway_and_the_store() {
+    let (upstream, store) = (Upstream::start().await, Store::redis());
+    let loose = format!("{{ methods = [\"POST\"], path = {PAYMENTS:?}, variants = true }}");
+    let serving =
+        unguarded(&upstream).route(Route::guarded(OPERATION, PAYMENTS).set("match", &loose));
+    let gateway = Gateway::start(&store, &serving).await;
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = |name: &str, policy: Policy| {
+        let path = directory.path().join(name);
+        std::fs::write(&path, Launch::new(&store, policy).document()).expect("written");
+        path.display().to_string()
+    };
+    let (old, new) = (file("old.toml", serving), file("new.toml", guarding(&upstream, PAYMENTS)));
+    for against in [old.as_str(), &format!("http://{}", gateway.admin_address()), "store"] {
+        for (config, is_named) in [(&old, false), (&new, true)] {
+            let output = oncegate(&["check", "--config", config, "--against", against]);
+            let names_it =
+                text(&output.stdout).contains("`POST /v1/payments/` is no longer guarded");
+            assert!(output.status.success() && names_it == is_named, "{against}: {output:?}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reload_with_another_store_says_how_to_keep_the_records() {
+    let upstream = Upstream::start().await;
+    let stores = [StoreKind::Embedded; 2].map(Store::start);
+    let launch = |store| Launch::new(store, Policy::payments(&upstream));
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = directory.path().join("oncegate.toml");
+    std::fs::write(&file, launch(&stores[0]).document()).expect("written");
+    let gateway = launch(&stores[0]).config_directory(directory.path()).start().await;
+    for (changed, advice) in [
+        (launch(&stores[1]), "`oncegate store copy`"),
+        (launch(&stores[0]).namespace("other"), "`store.namespace` has changed"),
+    ] {
+        std::fs::write(&file, changed.document()).expect("written");
+        let reload = command(&gateway, &["reload"], &["--by", "test"]).out;
+        assert!(reload.contains("[store] needs a restart") && reload.contains(advice), "{reload}");
+    }
 }

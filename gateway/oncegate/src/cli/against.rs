@@ -9,8 +9,10 @@ use http::{Request, Uri, header};
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper_util::rt::TokioIo;
 use oncegate_config::bounded::{self, DATA_BYTES_MAX};
-use oncegate_policy::Settings;
+use oncegate_policy::internal::{Coverage, RouteOutline, parse_match, store_address};
+use oncegate_policy::{Mode, Settings};
 use oncegate_server::epoch::{self, RouteEpoch};
+use oncegate_server::internal::{other_store_note, removed_guards};
 use oncegate_server::{Generation, review_start};
 use serde::Deserialize;
 
@@ -36,6 +38,23 @@ struct StatusRoute {
     matcher: String,
     /// `None` for an unguarded route.
     epoch: Option<epoch::Epoch>,
+    mode: Option<String>,
+    /// Missing before 0.5.0.
+    #[serde(default)]
+    variants: bool,
+}
+
+impl StatusRoute {
+    fn outline(&self) -> Option<RouteOutline> {
+        let mode =
+            if self.mode.as_deref() == Some("shadow") { Mode::Shadow } else { Mode::Enforce };
+        Some(RouteOutline {
+            operation: self.operation.clone(),
+            matcher: parse_match(&self.matcher)?,
+            has_variants: self.variants,
+            mode: self.epoch.as_ref().map(|_| mode),
+        })
+    }
 }
 
 /// Prints how each route differs from `old`. Fails on a change that a reload would refuse.
@@ -53,12 +72,16 @@ pub(super) async fn compare(
     }
     let is_url = old.starts_with("http://");
     if !is_url && Path::new(old).extension().is_none_or(|end| end != "json") {
-        let (_, before) = load_all(Path::new(old)).await?;
+        let (Settings { store, .. }, before) = load_all(Path::new(old)).await?;
         for line in epoch::differences(&epoch::routes(&before), after) {
             writeln!(out, "  {}", line.text)?;
         }
         let review = epoch::review(&before, after, SystemTime::now());
-        for note in review.accepted()? {
+        let other_store = other_store_note(
+            (&store_address(&store, before.policy()), &store.namespace),
+            (&store_address(&settings.store, after.policy()), &settings.store.namespace),
+        );
+        for note in review.accepted()?.into_iter().chain(other_store) {
             writeln!(out, "warning: {note}")?;
         }
         return Ok(());
@@ -72,10 +95,11 @@ pub(super) async fn compare(
     let status: Status = serde_json::from_slice(&text).map_err(|error| {
         Failure::Invalid(format!("{old}: not the status of a gateway: {error}"))
     })?;
+    let covered = Coverage::new(status.routes.iter().filter_map(StatusRoute::outline).collect());
     let before: Vec<RouteEpoch> = status
         .routes
         .into_iter()
-        .filter_map(|StatusRoute { operation, matcher, epoch }| {
+        .filter_map(|StatusRoute { operation, matcher, epoch, .. }| {
             Some(RouteEpoch { operation, matcher, epoch: epoch? })
         })
         .collect();
@@ -83,6 +107,9 @@ pub(super) async fn compare(
     for line in epoch::differences(&before, after) {
         writeln!(out, "  {}", line.text)?;
         refused.extend(line.is_refused.then_some(line.text));
+    }
+    for note in removed_guards(&covered, &Coverage::of(after.policy())) {
+        writeln!(out, "warning: {note}")?;
     }
     match refused.is_empty() {
         true => Ok(()),

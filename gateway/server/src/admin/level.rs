@@ -1,5 +1,7 @@
 //! What a route promises now, and the warnings about routes that promise less than their policy says.
 
+use std::time::SystemTime;
+
 use oncegate_policy::{Mode, Route, internal};
 use serde_json::{Value, json};
 
@@ -62,6 +64,10 @@ pub(super) fn warnings(gateway: &Gateway, generation: &Generation) -> Vec<Value>
     let mut all = Vec::new();
     for (operation, _) in with_receipts(gateway, generation).into_iter().filter(|(_, is)| *is) {
         all.push(warning(operation, "receipts-distrusted", FALLEN_BACK));
+    }
+    let removed = gateway.fleet.history.removed_guards.load();
+    for (operation, detail) in removed.warnings(&generation.coverage, SystemTime::now()) {
+        all.push(warning(&operation, "guard-removed", &detail));
     }
     for Finding { operation, cause, detail } in
         gateway.protection_watch.check(&gateway.metrics, generation)

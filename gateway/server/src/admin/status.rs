@@ -40,6 +40,7 @@ pub(super) async fn show(State(gateway): State<Arc<Gateway>>) -> Json<Value> {
             json!({
                 "operation": route.operation.as_str(),
                 "match": route.matcher.to_string(),
+                "variants": route.guard.as_ref().is_some_and(|guard| guard.matches_variants),
                 "upstream": route.upstream.name,
                 "guarded": route.guard.is_some(),
                 "mode": route.guard.as_ref().map(|guard| mode_name(guard.mode)),

@@ -22,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::exchange::gateway::{Gateway, ReloadReport};
 use crate::rules::downloads::{DownloadFailure, Downloads};
+use crate::rules::epoch::other_store::other_store_note;
 use crate::rules::epoch::removed::GuardReview;
 use crate::rules::epoch::{self, format_time};
 use crate::rules::generation::Generation;
@@ -78,6 +79,7 @@ enum Cause {
 struct Change {
     generation: Generation,
     needs_restart: Vec<&'static str>,
+    store_note: Option<String>,
 }
 
 /// A change that is held back. It is kept, and not read again: by then a writer may have begun anew.
@@ -195,11 +197,14 @@ impl Reloader {
             }
         };
         let mut needs_restart = self.settings.needs_restart(&loaded.settings);
-        if store_address(&loaded.settings.store, &loaded.policy) != self.store
-            && !needs_restart.contains(&"store")
-        {
+        let store = store_address(&loaded.settings.store, &loaded.policy);
+        if store != self.store && !needs_restart.contains(&"store") {
             needs_restart.push("store");
         }
+        let store_note = other_store_note(
+            (&self.store, &self.settings.store.namespace),
+            (&store, &loaded.settings.store.namespace),
+        );
         // Keep secrets and namespace. New ones would change keys or fingerprints, so a retry across the
         // reload would run again or be refused.
         loaded.settings.secrets = self.settings.secrets.clone();
@@ -211,7 +216,7 @@ impl Reloader {
                     Generation::compile(self.latest + 1, &self.host, loaded, downloads).await;
                 ReloadResult::Done(match compiled {
                     Ok(generation) => {
-                        self.decide(Change { generation, needs_restart }, cause).await
+                        self.decide(Change { generation, needs_restart, store_note }, cause).await
                     }
                     Err(problems) => self.reject(problems.to_string()),
                 })
@@ -299,12 +304,12 @@ impl Reloader {
         mut notes: Vec<String>,
         guards: GuardReview,
     ) -> ReloadReport {
-        let Change { mut generation, needs_restart } = change;
+        let Change { mut generation, needs_restart, store_note } = change;
         let (number, at) = (generation.number, SystemTime::now());
         let serving = self.gateway.generation.load_full();
         generation.since = at;
         generation.inherit_cache(&serving);
-        notes.extend(guards.notes);
+        notes.extend(guards.notes.into_iter().chain(store_note));
         for note in &notes {
             tracing::warn!(note, "policy");
         }

@@ -161,7 +161,7 @@ pub async fn review_start(
     anyhow::ensure!(health.ready, "it is not ready: {}", health.problem.unwrap_or_default());
     let past = history::writer::load(&store).await;
     store.close().await;
-    Ok(past?.map(|past| stored::review(past.rules, after, SystemTime::now())))
+    Ok(past?.map(|past| stored::review(past.rules, after, SystemTime::now()).0))
 }
 
 /// Wraps the store even without keys. Otherwise a gateway that lacks the keys would take a sealed

@@ -152,7 +152,7 @@ impl History {
         let Some(StoredHistory { register, rules }) = load(&self.handle.store).await? else {
             self.report_new_store().await;
             self.former_secret_serves.store(false, Ordering::Relaxed);
-            return Ok(stored::review(Vec::new(), &generation, SystemTime::now()));
+            return Ok(stored::review(Vec::new(), &generation, SystemTime::now()).0);
         };
         note_writer(&self.membership, &register);
         let silent = clock::seconds().saturating_sub(register.latest());
@@ -165,7 +165,9 @@ impl History {
         }
         let serves = former_secret_serves(&register, &secrets_of(&generation));
         self.former_secret_serves.store(serves, Ordering::Relaxed);
-        Ok(stored::review(rules, &generation, SystemTime::now()))
+        let (review, removed) = stored::review(rules, &generation, SystemTime::now());
+        self.removed_guards.store(Arc::new(removed));
+        Ok(review)
     }
 
     /// Reviews the routes that a reload adds: a route that was removed earlier may still have records. The

@@ -6,6 +6,7 @@
 //! `docs/internals/decisions/0002-key-epochs.md` has the reasons.
 
 mod advice;
+pub(crate) mod other_store;
 mod previous;
 pub(crate) mod register;
 pub(crate) mod removed;

@@ -12,7 +12,7 @@ const link = (href, text) => el("a", { href }, text);
 
 export const routeLink = (operation) => link(`#routes/${operation}`, operation);
 
-/** A notice for each route that protects nothing, or has fallen back. The gateway writes the text. */
+/** A notice for each warning about a route. The gateway writes the text. */
 export function routeWarnings(warnings) {
   const more = warnings.length - ROWS_MAX;
   return [

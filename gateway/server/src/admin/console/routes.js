@@ -9,6 +9,9 @@ import { badge, code, el, facts, field, hint, notice, panel, render, table, titl
 /** More routes are found by the search field. */
 const ROWS_MAX = 200;
 
+/** The codes of the warnings about a route that has protected no write. */
+const PROTECTS_NOTHING = ["no-key", "no-caller", "unlisted-method", "unlisted-call", "no-form"];
+
 /** `#routes` */
 export function routes(signal) {
   const [reload, list, rest] = Array.from({ length: 3 }, () => el("div", { class: "stack" }));
@@ -19,7 +22,7 @@ export function routes(signal) {
   search.oninput = () => all && render(list, routeTable(all, warned, search.value.trim().toLowerCase()));
   watch(signal, ["status"], ({ data, error }) => {
     all = data?.routes;
-    warned = new Set(data?.route_warnings.filter(({ code }) => code !== "receipts-distrusted").map(({ operation }) => operation));
+    warned = new Set(data?.route_warnings.filter(({ code }) => PROTECTS_NOTHING.includes(code)).map(({ operation }) => operation));
     if (!data) return render(list, missing(error));
     render(reload, routeWarnings(data.route_warnings), lastReload(data.last_reload));
     search.oninput();

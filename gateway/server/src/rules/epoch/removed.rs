@@ -8,6 +8,8 @@ use std::time::{Duration, SystemTime};
 
 use oncegate_policy::internal::{Coverage, GuardedWrites, Handling};
 
+use super::register::{ACTIVE_WINDOW, Usage};
+
 /// How long a removed guard is remembered.
 const KEPT_FOR: Duration = Duration::from_secs(24 * 60 * 60);
 /// With more removed guards than this, those of earlier changes are forgotten.
@@ -60,9 +62,48 @@ impl RemovedGuards {
         GuardReview { notes, exposed: exposed.collect(), removed }
     }
 
+    /// The operation and the text of each warning for `status`. Shadow mode needs none: it is no mistake.
+    pub(crate) fn warnings(&self, serving: &Coverage, now: SystemTime) -> Vec<(String, String)> {
+        let gaps = self.recent(now).flat_map(|(writes, _)| serving.gaps_in(writes));
+        gaps.filter(|(handling, _)| !matches!(handling, Handling::Shadow(_)))
+            .filter_map(|(handling, writes)| {
+                Some((writes.operation.clone(), describe(&writes, handling)?))
+            })
+            .collect()
+    }
+
     fn recent(&self, now: SystemTime) -> impl Iterator<Item = (&GuardedWrites, SystemTime)> {
         self.0.iter().map(|(writes, at)| (writes, *at)).filter(move |(_, at)| *at + KEPT_FOR > now)
     }
+}
+
+/// Names each guard of `before` that `after` lacks.
+pub fn removed_guards(before: &Coverage, after: &Coverage) -> Vec<String> {
+    before.lost_in(after).iter().flat_map(|writes| notes_on(writes, after)).collect()
+}
+
+/// Reviews a start, as a change from each of the policies that have served last.
+pub(super) fn review_start(
+    past: &[(&Usage, Coverage)],
+    after: &Coverage,
+    now: SystemTime,
+) -> GuardReview {
+    let mut all = GuardReview::default();
+    let latest = past.iter().map(|(usage, _)| usage.used).max().unwrap_or_default();
+    for (usage, before) in past.iter().filter(|(usage, _)| usage.used + ACTIVE_WINDOW >= latest) {
+        if before.lost_in(after).is_empty() {
+            continue;
+        }
+        // Of still earlier policies it only matters whether this start restores one of their guards.
+        let earlier = past.iter().filter(|(other, _)| other.since < usage.since);
+        let lost = earlier.flat_map(|(_, earlier)| earlier.lost_in(before));
+        let restored = lost.filter(|writes| after.gaps_in(writes).is_empty());
+        let restored = RemovedGuards(restored.map(|writes| (writes, now)).collect());
+        let review = restored.review(before, after, now);
+        all.notes.extend(review.notes);
+        all.removed.0.extend(review.removed.0);
+    }
+    all
 }
 
 fn notes_on(writes: &GuardedWrites, after: &Coverage) -> impl Iterator<Item = String> {

@@ -11,7 +11,7 @@ use oncegate_policy::{Guard, OldKeys, Overlap, Problem, Problems, Route};
 
 use super::advice::advice;
 use super::previous::{PreviousOverlap, PreviousRoute, PreviousRoutes};
-use super::removed::RemovedGuards;
+use super::removed::removed_guards;
 use super::{Epoch, ended_overlaps, format_time, guarded, of_old};
 use crate::rules::generation::Generation;
 
@@ -51,9 +51,7 @@ impl Review {
 /// Compares two generations, route by route.
 pub fn review(before: &Generation, after: &Generation, now: SystemTime) -> Review {
     let mut review = of_keys(before, after, now);
-    review
-        .notes
-        .extend(RemovedGuards::default().review(&before.coverage, &after.coverage, now).notes);
+    review.notes.extend(removed_guards(&before.coverage, &after.coverage));
     review
 }
 

@@ -5,12 +5,15 @@
 //! start is compared with the policies that serve or served last, and policies that have served before
 //! only cause a warning. Gateways of other services, recognised by their upstreams, are ignored.
 
+use std::collections::HashSet;
 use std::time::{Duration, SystemTime};
 
 use oncegate_core::hex;
-use oncegate_policy::internal::{longest_record_lifetime, options, record_lifetime};
+use oncegate_policy::internal::{
+    Coverage, RouteOutline, longest_record_lifetime, options, record_lifetime,
+};
 use oncegate_policy::policy::Guard;
-use oncegate_policy::{Component, Overlap, PathPattern, Route, RouteMatch};
+use oncegate_policy::{Component, Mode, Overlap, PathPattern, Route, RouteMatch};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -18,6 +21,7 @@ use super::previous::{
     PolicyText, PreviousOverlap, PreviousRoute, PreviousRoutes, endpoints, refusal_period,
 };
 use super::register::{SecretMarks, Usage, in_force};
+use super::removed::{self, RemovedGuards};
 use super::review::{Review, RouteChange, Trigger, problem, shortfall};
 use super::versions::BUILTIN_VERSION;
 use super::{Epoch, ended_overlaps, format_time, guarded, of_overlap, of_route};
@@ -57,6 +61,17 @@ struct StoredGuard {
     record_lifetime: Option<u64>,
     words: PolicyText,
     endpoints: Vec<String>,
+    /// Releases up to 0.4.0 neither write nor read this and the next member.
+    is_shadow: Option<bool>,
+    #[serde(default)]
+    has_variants: bool,
+}
+
+impl StoredRoute {
+    fn matcher(&self) -> Option<RouteMatch> {
+        let path = PathPattern::parse(&self.path).ok()?;
+        Some(RouteMatch { host: self.host.clone(), methods: self.methods.clone(), path })
+    }
 }
 
 impl StoredRules {
@@ -74,6 +89,8 @@ impl StoredRules {
                     record_lifetime: Some(record_lifetime(guard).as_secs()),
                     words: PolicyText::of(guard, options(&generation.policy, route)),
                     endpoints: endpoints(route),
+                    is_shadow: Some(guard.mode == Mode::Shadow),
+                    has_variants: guard.matches_variants,
                 })
             });
             let matcher = &route.matcher;
@@ -110,8 +127,32 @@ impl StoredRules {
             Some(seconds) => Duration::from_secs(seconds),
             None => Duration::from_secs(guard.known_for).max(guess),
         };
-        let guards = self.routes.iter().filter_map(|route| route.guard.as_ref());
-        guards.map(lifetime).max().unwrap_or_default()
+        self.guards().map(lifetime).max().unwrap_or_default()
+    }
+
+    fn guards(&self) -> impl Iterator<Item = &StoredGuard> {
+        self.routes.iter().filter_map(|route| route.guard.as_ref())
+    }
+
+    /// `shadowed` are the operations that are in shadow mode today: the best guess where no mode was stored.
+    fn coverage(&self, shadowed: &HashSet<&str>) -> Coverage {
+        let mode = |guard: &StoredGuard| match guard
+            .is_shadow
+            .unwrap_or_else(|| shadowed.contains(guard.operation.as_str()))
+        {
+            true => Mode::Shadow,
+            false => Mode::Enforce,
+        };
+        let routes = self.routes.iter().filter_map(|route| {
+            let guard = route.guard.as_ref();
+            Some(RouteOutline {
+                operation: guard.map(|guard| guard.operation.clone()).unwrap_or_default(),
+                matcher: route.matcher()?,
+                has_variants: guard.is_some_and(|guard| guard.has_variants),
+                mode: guard.map(mode),
+            })
+        });
+        Coverage::new(routes.collect())
     }
 
     fn before(self, after: &Generation) -> PreviousRoutes {
@@ -133,11 +174,10 @@ impl StoredRules {
             other_auth: false,
             endpoints: guard.endpoints,
         };
-        let routes = self.routes.into_iter().filter_map(|route| {
-            let path = PathPattern::parse(&route.path).ok()?;
-            let matcher = RouteMatch { host: route.host, methods: route.methods, path };
-            Some((matcher, route.guard.map(former)))
-        });
+        let routes = self
+            .routes
+            .into_iter()
+            .filter_map(|route| Some((route.matcher()?, route.guard.map(former))));
         PreviousRoutes::new(routes.collect())
     }
 
@@ -176,14 +216,43 @@ pub(crate) fn review(
     remembered: Vec<(Usage, StoredRules)>,
     after: &Generation,
     now: SystemTime,
-) -> Review {
+) -> (Review, RemovedGuards) {
     let mut review = Review { problems: Vec::new(), notes: ended_overlaps(after, now) };
+    let guards = removed::review_start(&own_coverages(&remembered, after), &after.coverage, now);
+    review.notes.extend(guards.notes);
     review.notes.extend(dropped_secret(&remembered, after, now));
     let latest = in_force(remembered.iter().map(|(used, rules)| (used, rules)).collect());
     review.notes.extend(latest.into_iter().flat_map(|rules| rules.warnings(after)));
     let past = past(remembered, after);
     guarded(after).for_each(|route| check(&past, after, route, now, &mut review));
-    review.deduplicated()
+    (review.deduplicated(), guards.removed)
+}
+
+/// What the earlier policies of this service have guarded. They are those with one of its upstreams. If
+/// there are none, the upstream may have moved, and those with one of its operations count.
+fn own_coverages<'a>(
+    remembered: &'a [(Usage, StoredRules)],
+    after: &Generation,
+) -> Vec<(&'a Usage, Coverage)> {
+    let upstreams = after.policy.upstreams.values();
+    let own: HashSet<String> =
+        upstreams.flat_map(|upstream| upstream.endpoints.iter().map(ToString::to_string)).collect();
+    let (mut operations, mut shadowed) = (HashSet::new(), HashSet::new());
+    for route in &after.policy.routes {
+        operations.insert(route.operation.as_str());
+        if route.guard.as_ref().is_some_and(|guard| guard.mode == Mode::Shadow) {
+            shadowed.insert(route.operation.as_str());
+        }
+    }
+    let has_own_upstream =
+        |guard: &StoredGuard| guard.endpoints.iter().any(|one| own.contains(one));
+    let has_past = remembered.iter().any(|(_, rules)| rules.guards().any(has_own_upstream));
+    let is_own = |guard: &StoredGuard| match has_past {
+        true => has_own_upstream(guard),
+        false => operations.contains(guard.operation.as_str()),
+    };
+    let own = remembered.iter().filter(|(_, rules)| rules.guards().any(is_own));
+    own.map(|(usage, rules)| (usage, rules.coverage(&shadowed))).collect()
 }
 
 /// The same at a reload, for these routes alone.
