@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::error::is_bare_key;
+pub use crate::misspelled::misspelled_variables;
 
 /// A value as inline TOML. Strings are written as in JSON. TOML has no null, so a configuration
 /// from a policy cannot contain one.

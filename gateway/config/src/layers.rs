@@ -15,9 +15,14 @@ use crate::wording::unknown;
 
 /// Environment variables.
 #[derive(Clone, Debug, Default)]
-pub struct Environment(BTreeMap<String, String>);
+pub struct Environment(pub(crate) BTreeMap<String, String>);
 
-const PREFIX: &str = "ONCEGATE_";
+pub(crate) const PREFIX: &str = "ONCEGATE_";
+
+/// The section and the field that a variable names.
+pub(crate) fn setting_of(name: &str) -> Option<(&str, &str)> {
+    name.strip_prefix(PREFIX)?.split_once("__")
+}
 
 impl Environment {
     /// The environment of this process.
@@ -37,8 +42,9 @@ impl Environment {
     pub fn settings(&self, sections: &[&str], report: &Report) -> Dict {
         let mut found = BTreeMap::<String, Dict>::new();
         for (name, value) in &self.0 {
-            let path = name.strip_prefix(PREFIX).and_then(|rest| rest.split_once("__"));
-            let Some((section, field)) = path.filter(|_| !value.is_empty()) else { continue };
+            let Some((section, field)) = setting_of(name).filter(|_| !value.is_empty()) else {
+                continue;
+            };
             let (section, field) = (section.to_lowercase(), field.to_lowercase());
             if sections.contains(&section.as_str()) {
                 found.entry(section).or_default().insert(field, Value::from(value.as_str()));

@@ -20,6 +20,7 @@ pub mod layers;
 #[cfg(feature = "log")]
 pub mod log;
 pub mod lookalike;
+mod misspelled;
 pub mod name;
 pub mod reader;
 pub mod reference;

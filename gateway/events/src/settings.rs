@@ -17,6 +17,7 @@ use std::path::Path;
 
 use oncegate_config::error::{Place, Problems};
 use oncegate_config::files::{parse, read_consistently};
+use oncegate_config::internal::misspelled_variables;
 use oncegate_config::layers::{Environment, Layers, SourceFile, layer};
 use oncegate_config::reader::{Node, Read, Report};
 
@@ -33,6 +34,9 @@ pub(crate) use self::types::{Consumer, Destination, OutboxTables, Relay, Setting
 
 /// Reads one file. Environment variables override it.
 pub(crate) fn load(path: &Path, environment: &Environment) -> Result<Settings, Problems> {
+    for warning in misspelled_variables(environment, SECTIONS, FileDocument::form) {
+        tracing::warn!(%warning, "configuration");
+    }
     let report = Report::default();
     let source = read_file(path, &report);
     let sources = source.as_slice();

@@ -33,6 +33,11 @@ pub fn upstream_options(policy: &PolicySet, name: &str) -> UpstreamOptions {
     policy.upstream_options.get(name).copied().unwrap_or_default()
 }
 
+/// A warning for each environment variable that looks like a setting, and is ignored.
+pub fn ignored_variables(policy: &PolicySet) -> impl Iterator<Item = String> {
+    policy.ignored_variables.iter().map(ToString::to_string)
+}
+
 /// The longest [`record_lifetime`] of all routes.
 pub fn longest_record_lifetime(policy: &PolicySet) -> Duration {
     let guards = policy.routes.iter().filter_map(|route| route.guard.as_ref());

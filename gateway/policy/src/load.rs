@@ -7,6 +7,7 @@ use std::sync::Arc;
 use figment::value::{Dict, Value};
 use oncegate_config::error::{Place, Problems};
 use oncegate_config::files::{misnamed_files, parse, read_consistently, skipped_files};
+use oncegate_config::internal::misspelled_variables;
 use oncegate_config::layers::{Environment, SourceFile, layer};
 use oncegate_config::lookalike;
 use oncegate_config::reader::{Node, Read, Report};
@@ -153,6 +154,7 @@ fn warn_of_lookalikes(value: &Value, place: &Place, report: &Report) {
 /// Validates parsed files, and builds the configuration.
 fn assemble(files: Files, env: &Environment, report: Report) -> Result<LoadedConfig, Problems> {
     let Files { mut sources, complete, watched } = files;
+    let ignored_variables = misspelled_variables(env, SECTIONS, FileDocument::form);
     let env = env.settings(SECTIONS, &report);
     let editions = edition::resolve(&mut sources, &env, &report);
     let documents = read_documents(&sources, &report);
@@ -160,7 +162,9 @@ fn assemble(files: Files, env: &Environment, report: Report) -> Result<LoadedCon
     let (settings, secrets, postgres) = settings::check(&layers, &report);
     let is_unsealed = settings.sealing.current.is_none();
     let checked = validate::policy(documents, secrets, is_unsealed, complete, &report);
-    let policy = PolicySet { postgres, ..policy_set(checked, editions, watched, report)? };
+    let mut policy = policy_set(checked, editions, watched, report)?;
+    policy.warnings.extend(ignored_variables.iter().cloned());
+    let policy = PolicySet { postgres, ignored_variables, ..policy };
     Ok(LoadedConfig { settings, policy })
 }
 
@@ -192,6 +196,7 @@ fn policy_set(
         editions,
         files: watched,
         postgres: None,
+        ignored_variables: Vec::new(),
         matcher,
         variants,
         options,

@@ -54,6 +54,8 @@ pub struct PolicySet {
     pub files: Vec<PathBuf>,
     /// The store, if the settings name a PostgreSQL.
     pub(crate) postgres: Option<PostgresAddress>,
+    /// Those of the warnings that name a misspelled environment variable.
+    pub(crate) ignored_variables: Vec<Warning>,
     pub(crate) matcher: Matcher,
     pub(crate) variants: Variants,
     pub(crate) options: OptionsByRoute,

@@ -10,6 +10,7 @@ mod reload;
 mod removed_guards;
 mod restart;
 mod shadow;
+mod variables;
 
 use std::path::Path;
 

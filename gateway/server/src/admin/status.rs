@@ -9,6 +9,7 @@ use axum::extract::{Extension, State};
 use http::HeaderMap;
 use oncegate_http::Peer;
 use oncegate_policy::Mode;
+use oncegate_policy::internal::ignored_variables;
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
@@ -56,6 +57,8 @@ pub(super) async fn show(State(gateway): State<Arc<Gateway>>) -> Json<Value> {
         .into_iter()
         .map(|(name, plugin)| json!({ "name": name, "sha256": plugin.digest_hex() }))
         .collect();
+    let mut setup_warnings = gateway.credential_files.problems();
+    setup_warnings.extend(ignored_variables(&generation.policy));
     Json(json!({
         "version": env!("CARGO_PKG_VERSION"),
         "process": { "id": std::process::id(), "since": format_time(process::started()) },
@@ -69,7 +72,7 @@ pub(super) async fn show(State(gateway): State<Arc<Gateway>>) -> Json<Value> {
             "problem": health.problem,
             "warnings": warnings,
         },
-        "warnings": gateway.credential_files.problems(),
+        "warnings": setup_warnings,
         "route_warnings": level::warnings(&gateway, &generation),
         "last_reload": gateway.last_reload().as_ref().map(report_json),
         "routes": routes,
