@@ -1,5 +1,6 @@
 //! A guarded route that gets many writes and protects none says so, with the likely cause.
 
+use oncegate_test_support::issuer::{ISSUER, Issuer};
 use oncegate_test_support::operator::command;
 use oncegate_test_support::policy::{OPERATION, PAYMENTS};
 use oncegate_test_support::world::{KEY, payment};
@@ -150,4 +151,34 @@ async fn a_reload_begins_a_new_count() {
     assert_eq!(route_warnings(gateway).await, ["create-payment unlisted-method"]);
     gateway.reload(usual).await;
     assert_eq!(route_warnings(gateway).await, [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_mistyped_issuer_is_named_and_its_correction_needs_an_overlap_only_beside_records() {
+    let issuer = Issuer::new("one");
+    let keys = issuer.key_set_file();
+    let right = |upstream: &Upstream| {
+        Policy::payments_of_bearers(upstream, &keys).route(Route::guarded("other", "/other"))
+    };
+    let mistyped = |upstream: &Upstream| {
+        right(upstream).to_string().replace(ISSUER, ISSUER.trim_end_matches('/'))
+    };
+    let request = payment(KEY).header("Authorization", format!("Bearer {}", issuer.token("a")));
+    for has_records in [false, true] {
+        let world = World::start(StoreKind::Embedded, mistyped).await;
+        let gateway = &world.gateway;
+        repeat(gateway, WRITES_MIN, &request).await;
+        assert_eq!(route_warnings(gateway).await, ["create-payment not-authenticated"]);
+        let status = command(gateway, &["status"], &[]).out;
+        for part in ["issuer is not accepted", "`[auth.bearers]`", "`https://id.example.com`"] {
+            assert!(status.contains(part), "{status}");
+        }
+        if has_records {
+            gateway.send(Request::post("/other").key(KEY)).await.is_fresh(201);
+            gateway.reload_refused(right(&world.upstream), "overlap").await;
+        } else {
+            gateway.reload(right(&world.upstream)).await;
+            gateway.send(request.clone()).await.is_fresh(201);
+        }
+    }
 }

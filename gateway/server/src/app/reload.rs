@@ -261,7 +261,13 @@ impl Reloader {
             let (serving, next) = (gateway.generation.load_full(), &change.generation);
             let (history, now) = (&gateway.fleet.history, SystemTime::now());
             let keys = epoch::review::of_keys(&serving, next, now);
-            let keys = keys.and(history.review_returning_routes(&serving, next).await);
+            let mut keys = keys.and(history.review_returning_routes(&serving, next).await);
+            // The correction of a route that protects nothing loses no key if the store has none.
+            let broken = gateway.protection_watch.check(&gateway.metrics, &serving);
+            let is_correction = keys.refuses_only(broken.iter().map(|one| one.operation.as_str()));
+            if is_correction && history.has_records().await == Some(false) {
+                keys.problems.clear();
+            }
             let guards =
                 history.removed_guards.load().review(&serving.coverage, &next.coverage, now);
             (change, keys, guards)

@@ -23,7 +23,7 @@ pub(crate) struct Caller {
 
 /// Runs the route's authenticator, if its scope names one.
 pub(crate) async fn caller(context: &Context, parts: &Parts) -> Result<Caller, Exit> {
-    find(context, parts).await.map_err(|problem| context.problem(&problem).into())
+    find(context, parts).await.map_err(|problem| refuse(context, &problem))
 }
 
 /// Verifies the signature of a webhook, if a plugin of the route has `verify`. This runs before the
@@ -40,7 +40,22 @@ pub(crate) async fn verify_webhook(buffered: &Buffered) -> Result<(), Exit> {
             Box::pin(context.gateway.blocking_pool.run(verifying)).await
         }
     };
-    verified.map_err(|problem| context.problem(&problem).into())
+    verified.map_err(|problem| refuse(context, &problem))
+}
+
+/// Also counts the refusal: with a mistyped issuer or secret, a route refuses every write.
+fn refuse(context: &Context, problem: &Problem) -> Exit {
+    if let Some(metrics) = context.telemetry.metrics() {
+        if let Problem::Unauthenticated { why, .. } = problem {
+            metrics.authentication_failed(why);
+        } else if matches!(problem, Problem::Forbidden) {
+            metrics.authentication_failed("The identity service answers 403.");
+        } else if matches!(problem, Problem::AuthUnavailable) {
+            metrics
+                .authentication_failed("The credential cannot be checked, and the log says why.");
+        }
+    }
+    context.problem(problem).into()
 }
 
 async fn find(context: &Context, parts: &Parts) -> Result<Caller, Problem> {

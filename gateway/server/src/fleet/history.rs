@@ -194,7 +194,7 @@ impl History {
     }
 
     /// `None` if the scan fails or times out.
-    async fn has_records(&self) -> Option<bool> {
+    pub(crate) async fn has_records(&self) -> Option<bool> {
         let first = self.handle.store.scan(1, ScanFilter::All);
         let first = tokio::time::timeout(SCAN_TIMEOUT, first).await.ok()?.ok()?;
         Some(!first.is_empty())

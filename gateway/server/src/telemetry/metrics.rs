@@ -283,6 +283,7 @@ impl OperationMetrics {
             again: Default::default(),
             misuse: Default::default(),
             resends: OnceLock::new(),
+            auth_failure: Default::default(),
             missed: Default::default(),
         }
     }

@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use oncegate_policy::{Guard, Mode, Route};
+use oncegate_policy::auth::AuthMethod;
+use oncegate_policy::{Guard, Mode, PolicySet, Route};
 
 use super::decision::Decision;
 use super::metrics::{Metrics, Miss, Writes};
@@ -63,7 +64,7 @@ impl ProtectionWatch {
         let finding = |route: &Route| {
             let name = route.operation.as_str();
             let before = period.before.get(name).copied().unwrap_or_default();
-            finding_of(route, now.get(name)?.since(&before))
+            finding_of(&generation.policy, route, now.get(name)?.since(&before))
         };
         let findings: Vec<Finding> =
             generation.policy.routes.iter().filter_map(|route| finding(route)).collect();
@@ -94,19 +95,24 @@ pub(crate) fn miss_of(decision: &Decision) -> Option<Miss> {
     }
 }
 
-fn finding_of(route: &Route, writes: Writes) -> Option<Finding> {
+fn finding_of(policy: &PolicySet, route: &Route, writes: Writes) -> Option<Finding> {
     let guard = route.guard.as_ref().filter(|guard| guard.mode == Mode::Enforce)?;
     let missed: u64 = writes.missed.iter().sum();
     if writes.protected > 0 || missed < MISSED_WRITES_MIN {
         return None;
     }
     let cause = Miss::ALL.into_iter().max_by_key(|cause| writes.missed[*cause as usize])?;
-    let advice = advice(cause, route, guard);
+    let advice = advice(cause, policy, (route, guard), &writes);
     let detail = format!("This route has protected none of its last {missed} writes. {advice}");
     Some(Finding { operation: route.operation.to_string(), cause, detail })
 }
 
-fn advice(cause: Miss, route: &Route, guard: &Guard) -> String {
+fn advice(
+    cause: Miss,
+    policy: &PolicySet,
+    (route, guard): (&Route, &Guard),
+    writes: &Writes,
+) -> String {
     let plugins = || guard.plugins.join(" or ");
     match cause {
         Miss::NoKey => format!(
@@ -129,5 +135,32 @@ fn advice(cause: Miss, route: &Route, guard: &Guard) -> String {
         Miss::NoForm => "They have no key, and are no forms that a browser submits. With \
                          `only_forms = true`, calls from scripts must send a key."
             .to_owned(),
+        Miss::NotAuthenticated => {
+            format!(
+                "They are not authenticated. {} {}",
+                writes.auth_failure,
+                auth_advice(policy, guard)
+            )
+        }
+    }
+}
+
+fn auth_advice(policy: &PolicySet, guard: &Guard) -> String {
+    let Some(auth) = guard.scope.auth().and_then(|name| policy.auths.get(name)) else {
+        return format!(
+            "Check `verify` of the plugin {}, and its secret.",
+            guard.plugins.join(" or ")
+        );
+    };
+    match &auth.proof {
+        AuthMethod::Jwt(jwt) => format!(
+            "Compare `[auth.{}]` with a token: it expects exactly the issuer `{}` and the audience `{}`.",
+            auth.name,
+            jwt.issuer,
+            jwt.audience.join("` or `")
+        ),
+        AuthMethod::ApiKey(_) | AuthMethod::ClientCertificate(_) | AuthMethod::Forward(_) => {
+            format!("Check `[auth.{}]`.", auth.name)
+        }
     }
 }

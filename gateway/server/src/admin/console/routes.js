@@ -10,7 +10,7 @@ import { badge, code, el, facts, field, hint, notice, panel, render, table, titl
 const ROWS_MAX = 200;
 
 /** The codes of the warnings about a route that has protected no write. */
-const PROTECTS_NOTHING = ["no-key", "no-caller", "unlisted-method", "unlisted-call", "no-form"];
+const PROTECTS_NOTHING = ["no-key", "no-caller", "unlisted-method", "unlisted-call", "no-form", "not-authenticated"];
 
 /** `#routes` */
 export function routes(signal) {

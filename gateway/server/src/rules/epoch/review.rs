@@ -42,6 +42,12 @@ impl Review {
         self
     }
 
+    /// Whether there are problems, and all of them are about the routes of these operations.
+    pub(crate) fn refuses_only<'a>(&self, operations: impl Iterator<Item = &'a str>) -> bool {
+        let fields: HashSet<String> = operations.map(field_of).collect();
+        !self.problems.is_empty() && self.problems.iter().all(|one| fields.contains(&one.field))
+    }
+
     /// The notes, or every problem.
     pub fn accepted(self) -> Result<Vec<String>, Problems> {
         Problems::of(self.problems).map_or(Ok(self.notes), Err)
@@ -83,7 +89,11 @@ pub(super) fn compare(
 }
 
 pub(super) fn problem(route: &Route, rule: String) -> Problem {
-    Problem { file: None, field: format!("route `{}`", route.operation), rule }
+    Problem { file: None, field: field_of(route.operation.as_str()), rule }
+}
+
+fn field_of(operation: &str) -> String {
+    format!("route `{operation}`")
 }
 
 /// Says what is wrong if the route stops finding the records of its old rule before the last of them

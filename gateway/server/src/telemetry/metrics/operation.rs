@@ -95,11 +95,19 @@ pub(crate) enum Miss {
     UnlistedCall,
     /// The route has `only_forms`.
     NoForm,
+    /// Its credential or signature was refused, or could not be checked.
+    NotAuthenticated,
 }
 
 impl Miss {
-    pub(crate) const ALL: [Self; 5] =
-        [Self::NoKey, Self::NoCaller, Self::UnlistedMethod, Self::UnlistedCall, Self::NoForm];
+    pub(crate) const ALL: [Self; 6] = [
+        Self::NoKey,
+        Self::NoCaller,
+        Self::UnlistedMethod,
+        Self::UnlistedCall,
+        Self::NoForm,
+        Self::NotAuthenticated,
+    ];
 
     /// The stable name: log field and admin API value.
     pub(crate) fn as_str(self) -> &'static str {
@@ -109,6 +117,7 @@ impl Miss {
             Self::UnlistedMethod => "unlisted-method",
             Self::UnlistedCall => "unlisted-call",
             Self::NoForm => "no-form",
+            Self::NotAuthenticated => "not-authenticated",
         }
     }
 }
@@ -147,6 +156,8 @@ pub(crate) struct OperationMetrics {
     pub(super) resends: OnceLock<Counter>,
     /// By [`Miss`]. Not exported.
     pub(super) missed: [AtomicU64; Miss::ALL.len()],
+    /// Why a recent write was not authenticated.
+    pub(super) auth_failure: Mutex<&'static str>,
 }
 
 pub(super) fn counted(counter: &OnceLock<Counter>) -> u64 {
@@ -204,6 +215,14 @@ impl OperationMetrics {
     /// Counts a write that the operation's guarded route has not protected.
     pub(crate) fn write_missed(&self, why: Miss) {
         self.missed[why as usize].fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Counts a write as [`Miss::NotAuthenticated`]. `why` is a whole sentence.
+    pub(crate) fn authentication_failed(&self, why: &'static str) {
+        if let Ok(mut latest) = self.auth_failure.try_lock() {
+            *latest = why;
+        }
+        self.write_missed(Miss::NotAuthenticated);
     }
 
     pub(crate) fn key_misused(&self, how: KeyMisuse) {

@@ -2,6 +2,7 @@
 
 use std::array::from_fn;
 use std::collections::BTreeMap;
+use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 
 use super::Metrics;
@@ -29,6 +30,8 @@ pub(crate) struct Writes {
     pub(crate) protected: u64,
     /// By [`Miss`].
     pub(crate) missed: [u64; Miss::ALL.len()],
+    /// Why a recent one was not authenticated.
+    pub(crate) auth_failure: &'static str,
 }
 
 impl Writes {
@@ -39,6 +42,7 @@ impl Writes {
         Self {
             protected: with_key.map(|(_, counter)| counted(counter)).sum(),
             missed: from_fn(|at| operation.missed[at].load(Ordering::Relaxed)),
+            auth_failure: *operation.auth_failure.lock().unwrap_or_else(PoisonError::into_inner),
         }
     }
 
@@ -46,6 +50,7 @@ impl Writes {
         Self {
             protected: self.protected.saturating_sub(before.protected),
             missed: from_fn(|at| self.missed[at].saturating_sub(before.missed[at])),
+            auth_failure: self.auth_failure,
         }
     }
 }
