@@ -67,6 +67,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer."
           runbook: docs/operations/runbook.md#oncegatedown
+      - alert: OncegateRetriesGetThrough
+        expr: "sum by (job, operation, cause) ((oncegate_missed_retries_total{cause!=\"unguarded\"} unless oncegate_missed_retries_total{cause!=\"unguarded\"} offset 1h) or increase(oncegate_missed_retries_total{cause!=\"unguarded\"}[1h])) > 0"
+        for: 0m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Retries of {{ $labels.operation }} reach the API again: {{ $labels.cause }}."
+          runbook: docs/operations/runbook.md#oncegateretriesgetthrough
       - alert: OncegateUndecided
         expr: "sum by (job, operation) ((oncegate_executions_total{ending=\"unknown\"} unless oncegate_executions_total{ending=\"unknown\"} offset 10m) or increase(oncegate_executions_total{ending=\"unknown\"}[10m])) > 0"
         for: 0m

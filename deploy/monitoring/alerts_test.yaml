@@ -199,6 +199,24 @@ tests:
               summary: "The store takes no new keys: store-not-replicated."
               runbook: docs/operations/runbook.md#oncegatestorerefuseswrites
 
+  # One retry gets through on a guarded route, and many on a route without a guard.
+  - interval: 1m
+    input_series:
+      - series: oncegate_missed_retries_total{job="oncegate", instance="a", operation="pay", cause="other-caller"}
+        values: _x5 1x90
+      - series: oncegate_missed_retries_total{job="oncegate", instance="a", operation="rest", cause="unguarded"}
+        values: 0+9x95
+    alert_rule_test:
+      - eval_time: 7m
+        alertname: OncegateRetriesGetThrough
+        exp_alerts:
+          - exp_labels: {job: oncegate, operation: pay, cause: other-caller, severity: ticket}
+            exp_annotations:
+              summary: "Retries of pay reach the API again: other-caller."
+              runbook: docs/operations/runbook.md#oncegateretriesgetthrough
+      - eval_time: 80m
+        alertname: OncegateRetriesGetThrough
+
   # Two in a hundred executions came under a fresh key for the same request.
   - interval: 1m
     input_series:

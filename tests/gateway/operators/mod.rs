@@ -8,6 +8,7 @@ mod fleet;
 mod key_list;
 mod levels;
 mod metrics;
+mod missed_retries;
 mod protects_nothing;
 mod recording;
 mod status;

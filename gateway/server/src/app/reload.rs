@@ -335,6 +335,10 @@ impl Reloader {
         };
         self.gateway.remember_reload(report.clone());
         self.gateway.fleet.history.removed_guards.store(Arc::new(guards.removed));
+        let (old, new) = (&serving.policy, &generation.policy);
+        if old.routes != new.routes || old.plugins != new.plugins {
+            self.gateway.misuse_detector.missed_retries.clear();
+        }
         self.gateway.upstream.adopt(&generation.policy);
         let generation = Arc::new(generation);
         let running = self.rollback_watch.take();

@@ -28,7 +28,7 @@ pub(crate) async fn derive(buffered: Buffered) -> Result<Box<Keyed>, Exit> {
             if !plan.is_derived {
                 detect_key_misuse(context, &plan);
             }
-            Ok(Box::new(Keyed { buffered, plan, deliveries: None }))
+            Ok(Box::new(Keyed { buffered, plan, deliveries: None, watched: None }))
         }
         Err(NoKey::Rejected(problem) | NoKey::Refused(problem) | NoKey::Failed(problem)) => {
             Err(context.problem(&problem).into())
@@ -52,8 +52,9 @@ fn detect_key_misuse(context: &Context, plan: &Plan) {
         && detector.is_repeat_with_new_scope(but_scope, &planned.identity)
     {
         context.telemetry.key_misused(KeyMisuse::NewScope);
-        if detector.may_warn() {
-            tracing::warn!(
+        if detector.may_log() {
+            // No warning: two callers who count their keys from 1 look the same.
+            tracing::info!(
                 %operation,
                 "the same key and request came again with another credential or cookie: if that is a retry, it runs again; give the route a scope that stays the same, such as an authenticator"
             );

@@ -18,6 +18,7 @@ use self::attempt::{into_forwarded, send_and_read};
 use super::shared::lookup::PlannedRecord;
 use super::shared::permit::Reserved;
 use super::shared::stage::{Buffered, Exit, Granted, Keyed};
+use super::shared::watched::ProtectedWrite;
 use crate::base::failpoint::{Step, reached};
 use crate::base::headers;
 use crate::base::problem::Problem;
@@ -100,6 +101,7 @@ fn prepare_request(keyed: &mut Keyed, fence: Option<u64>) {
     keyed.buffered.take_headers();
     let takes_key = keyed.takes_key();
     let Buffered { context, parts, view, .. } = &mut keyed.buffered;
+    keyed.watched = ProtectedWrite::of(context, parts, &view.body, &keyed.plan);
     // The route step has removed the other hop-by-hop headers.
     parts.headers.remove(header::EXPECT);
     context.protocol().strip_deadline(context.guard(), &mut parts.headers);

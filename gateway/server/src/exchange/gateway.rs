@@ -64,7 +64,7 @@ pub(crate) struct Gateway {
     pub(crate) generation: Arc<ArcSwap<Generation>>,
     pub(crate) upstream: UpstreamClient,
     pub(crate) metrics: Arc<Metrics>,
-    /// Detects clients that use a new key for each retry.
+    /// Detects retries that do not find their record.
     pub(crate) misuse_detector: MisuseDetector,
     /// Finds routes that protect nothing.
     pub(crate) protection_watch: ProtectionWatch,

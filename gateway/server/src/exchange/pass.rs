@@ -22,6 +22,7 @@ use super::shared::identity::SAFE_METHOD;
 use super::shared::repeats;
 use super::shared::reply::Reply;
 use super::shared::stage::{Buffered, Unguarded};
+use super::shared::watched::UnprotectedWrite;
 use crate::base::headers;
 use crate::base::outcome::Outcome;
 use crate::base::problem::Problem;
@@ -32,11 +33,16 @@ const LOG_EVERY: Duration = Duration::from_secs(1);
 
 /// Streams a request and its response without buffering. The store is not used.
 pub(crate) fn through(unguarded: Unguarded) -> impl Future<Output = Reply> {
-    stream(unguarded, upstream_error)
+    let watched = UnprotectedWrite::of(&unguarded.context, &unguarded.parts, None);
+    stream(unguarded, watched, upstream_error)
 }
 
 /// `failed` makes the reply if the upstream does not answer.
-async fn stream(request: Unguarded, failed: fn(&Context, CallError) -> Reply) -> Reply {
+async fn stream(
+    request: Unguarded,
+    mut watched: Option<Box<UnprotectedWrite>>,
+    failed: fn(&Context, CallError) -> Reply,
+) -> Reply {
     let Unguarded { context, mut parts, body } = request;
     context.gateway.metrics.passed(&context.route, &parts);
     let upstream = &context.route.upstream;
@@ -46,9 +52,10 @@ async fn stream(request: Unguarded, failed: fn(&Context, CallError) -> Reply) ->
         tunnel::set_upgrade_headers(&mut parts.headers);
     }
     let activity = Activity::new();
-    let body = match body.is_end_stream() {
-        true => body,
-        false => Body::new(ActivityBody::new(body, activity.clone())),
+    let body = match (body.is_end_stream(), &mut watched) {
+        (true, _) => body,
+        (false, None) => Body::new(ActivityBody::new(body, activity.clone())),
+        (false, Some(write)) => Body::new(ActivityBody::new(write.follow(body), activity.clone())),
     };
     let client = &context.gateway.upstream;
     let traced = context.telemetry.start_upstream_span(&mut parts);
@@ -57,6 +64,9 @@ async fn stream(request: Unguarded, failed: fn(&Context, CallError) -> Reply) ->
         client.send_stream(upstream, &parts, body, timeout).await
     };
     UpstreamSpan::end(traced, &sent);
+    if let Some(write) = watched {
+        write.ended(&sent);
+    }
     let response = match sent {
         Ok(response) => response,
         Err(error) => return failed(&context, error),
@@ -116,6 +126,8 @@ pub(crate) async fn unprotected(mut buffered: Buffered, why: &'static str) -> Re
         return through(Unguarded { context, parts: buffered.parts, body }).await;
     }
     report_unprotected(&context, why);
+    let watched = UnprotectedWrite::of(&context, &buffered.parts, Some(why));
+    let watched = watched.inspect(|write| write.set_body(buffered.body()));
     let mut parts = buffered.parts.clone();
     strip_hop_headers(&mut parts, context.key_header());
     if context.key_header().is_none() {
@@ -124,7 +136,11 @@ pub(crate) async fn unprotected(mut buffered: Buffered, why: &'static str) -> Re
     parts.headers.insert(header::CONTENT_LENGTH, HeaderValue::from(buffered.body().len()));
     let upstream = &context.route.upstream;
     let timeout = pin!(sleep(context.route.upstream_timeout));
-    match send(&context, &mut parts, buffered.body(), timeout, None).await {
+    let sent = send(&context, &mut parts, buffered.body(), timeout, None).await;
+    if let Some(write) = watched {
+        write.ended(&sent);
+    }
+    match sent {
         Ok(response) => {
             let mut response = streamed_response(response, upstream);
             headers::strip_gateway_only(response.headers_mut());
@@ -153,10 +169,11 @@ pub(crate) async fn unprotected_stream(mut request: Unguarded, why: &'static str
         return through(request).await;
     }
     report_unprotected(&request.context, why);
+    let watched = UnprotectedWrite::of(&request.context, &request.parts, Some(why));
     if request.context.key_header().is_none() {
         headers::strip_keys(&mut request.parts.headers);
     }
-    let mut reply = stream(request, unprotected_error).await;
+    let mut reply = stream(request, watched, unprotected_error).await;
     if !reply.is_own {
         headers::strip_gateway_only(reply.response.headers_mut());
         reply.reason = Some(why);

@@ -69,8 +69,17 @@ pub(crate) async fn record_for(called: Called, has_client: bool) -> Recorded {
             finish(&keyed, permit, disposition, stored, (head, Body::empty()), has_client).await
         }
     };
-    // `finish` has noted a final answer without a client.
     let is_final = matches!(recorded.outcome, Outcome::Fresh | Outcome::NotStored);
+    if let Some(write) = &keyed.watched
+        && (is_final || recorded.outcome == Outcome::Unknown)
+    {
+        let answer = match &recorded.content {
+            ReplyContent::Answer(head, _) => Some(&**head),
+            ReplyContent::Problem(_) => None,
+        };
+        write.ended(&recorded.context, &keyed.buffered.parts, answer);
+    }
+    // `finish` has noted a final answer without a client.
     if keyed.deliveries.is_some()
         && ((is_final && has_client) || recorded.outcome == Outcome::Unknown)
         && let Some(claimed) = claims.first()

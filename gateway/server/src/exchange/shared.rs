@@ -16,3 +16,4 @@ pub(crate) mod stage;
 pub(crate) mod stored_answer;
 pub(crate) mod target;
 pub(crate) mod telemetry;
+pub(crate) mod watched;

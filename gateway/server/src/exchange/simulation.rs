@@ -564,6 +564,7 @@ impl Fixture {
         };
         let keyed = Box::new(Keyed {
             deliveries: None,
+            watched: None,
             buffered: Buffered {
                 context,
                 parts: Box::new(parts),

@@ -129,6 +129,7 @@ metrics! {
     resends: Labelled<Counter, 1> = "resends" ["operation"], "Requests sent again to an upstream that keeps receipts, by operation";
     unprotected: Labelled<Counter, 2> = "unprotected" ["operation", "reason"], "Guarded requests sent upstream without protection, by operation and reason";
     unguarded_keys: Labelled<Counter, 1> = "unguarded_keys" ["operation"], "Requests with a key that change something and came to a route without a guard";
+    missed_retries: Labelled<Counter, 2> = "missed_retries" ["operation", "cause"], "Writes that reached the upstream again with the same key, by operation and cause";
     key_misuse: Labelled<Counter, 2> = "key_misuse" ["operation", "kind"], "Signs of clients that use keys wrongly, by operation and kind";
     shadow_answers: Labelled<Counter, 3> = "shadow_answers" ["operation", "key", "answer"], "Repeats on shadow routes, by whose key it was and whether the answers were alike";
     saved: Labelled<Seconds, 1> = "saved_seconds" ["operation"], "Upstream time that replays did not take, by operation";
@@ -224,6 +225,10 @@ impl Metrics {
         }
     }
 
+    pub(crate) fn retry_missed(&self, operation: &str, cause: &'static str) {
+        self.missed_retries.of([operation, cause]).inc();
+    }
+
     pub(crate) fn violation(&self, violation: Violation) {
         self.violations.of([violation.as_str()]).inc();
     }
@@ -306,6 +311,7 @@ mod tests {
             labelled.of(["-"; 2]);
         }
         metrics.unguarded_keys.of(["-"]);
+        metrics.missed_retries.of(["-"; 2]);
         metrics.streams.of(["-"; 2]);
         metrics.request_duration.of(["-"]);
         metrics.step_duration.of("-", TimedStep::Body);

@@ -1,11 +1,27 @@
-//! Detects retries that do not find their record, with fixed-size tables of recent requests: those with a
-//! new key, and those with a new scope.
+//! Detects retries that do not find their record, with fixed-size tables and without the store.
+//!
+//! - A write that reaches the upstream twice with one key is a *missed retry*. It gets a warning.
+//! - The same request with a new key, or the same key in a new scope, may be a second operation. These are
+//!   only counted.
+
+mod executions;
+mod keys;
+mod report;
+mod sender;
+mod write;
 
 use std::hash::{BuildHasher, Hash, RandomState};
 use std::sync::{Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
+use http::Method;
 use oncegate_core::Identity;
+use oncegate_policy::Route;
+
+use self::executions::RecentExecutions;
+pub(crate) use self::executions::{Execution, RecordDigests, RetryCause};
+use self::report::{MissedRetries, MissedRetry};
+pub(crate) use self::write::{BodyHasher, WriteHead, WriteKeys, body_digest, digest_of};
 
 /// On a hash collision, the new request replaces the old one.
 const SLOTS: usize = 8192;
@@ -13,14 +29,16 @@ const SLOTS: usize = 8192;
 const NEW_KEY_WINDOW: Duration = Duration::from_secs(10);
 /// An equal key marks a retry also after a long timeout.
 const NEW_SCOPE_WINDOW: Duration = Duration::from_secs(300);
-/// The least time between two warnings.
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+/// The least time between two log lines about a new scope.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub(crate) struct MisuseDetector {
+    executions: RecentExecutions,
+    pub(crate) missed_retries: MissedRetries,
     by_scope: RecentRequests,
     by_key: RecentRequests,
-    warned_at: Mutex<Option<Instant>>,
+    logged_at: Mutex<Option<Instant>>,
 }
 
 struct RecentRequests {
@@ -36,6 +54,26 @@ struct RecentRequest {
 }
 
 impl MisuseDetector {
+    /// Remembers a write that may have run. If it is a missed retry, reports it and returns the cause.
+    /// `target` is its method and path.
+    pub(crate) fn executed(
+        &self,
+        route: &Route,
+        target: (&Method, &str),
+        keys: &WriteKeys,
+        execution: Execution,
+    ) -> Option<RetryCause> {
+        let (now, mut found) = (Instant::now(), None);
+        for key in keys.iter() {
+            let cause = self.executions.add(key.request, execution, now);
+            found = found.or(cause.map(|cause| (cause, key.header.as_ref())));
+        }
+        let (cause, header) = found?;
+        self.missed_retries
+            .add(&MissedRetry { route, cause, target, keys, header }, SystemTime::now());
+        Some(cause)
+    }
+
     /// `request` is all but the key. It is also remembered.
     pub(crate) fn is_repeat_with_new_key(&self, request: impl Hash, identity: &Identity) -> bool {
         self.by_scope.had_other_identity(request, identity, NEW_KEY_WINDOW)
@@ -46,12 +84,12 @@ impl MisuseDetector {
         self.by_key.had_other_identity(request, identity, NEW_SCOPE_WINDOW)
     }
 
-    /// Whether a warning is due. If so, it counts as given.
-    pub(crate) fn may_warn(&self) -> bool {
-        let mut warned_at = self.warned_at.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_due = warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL);
+    /// Whether a log line about a new scope is due. If so, it counts as written.
+    pub(crate) fn may_log(&self) -> bool {
+        let mut logged_at = self.logged_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_due = logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL);
         if is_due {
-            *warned_at = Some(Instant::now());
+            *logged_at = Some(Instant::now());
         }
         is_due
     }

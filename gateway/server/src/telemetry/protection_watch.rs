@@ -83,13 +83,22 @@ pub(crate) fn miss_of(decision: &Decision) -> Option<Miss> {
     if !matches!(decision.outcome, Outcome::Unprotected | Outcome::Invalid) || decision.is_shadow {
         return None;
     }
-    match decision.reason? {
+    miss_for(decision.reason?, &decision.attributes, decision.route.as_ref()?.guard.as_ref()?)
+}
+
+/// The same from the reason of the outcome, and the attributes that the plugins have set.
+pub(crate) fn miss_for(
+    reason: &str,
+    attributes: &[(String, String)],
+    guard: &Guard,
+) -> Option<Miss> {
+    match reason {
         "missing-key" | "key-missing" => Some(Miss::NoKey),
         "missing-scope" | "scope-missing" => Some(Miss::NoCaller),
-        "bypass" => match decision.attributes.iter().find(|(name, _)| name == "bypass") {
+        "bypass" => match attributes.iter().find(|(name, _)| name == "bypass") {
             // Any other reason of a plugin says that the request needs no protection, such as a query.
             Some((_, why)) => why.starts_with(UNLISTED).then_some(Miss::UnlistedCall),
-            None => decision.route.as_ref()?.guard.as_ref()?.only_forms.then_some(Miss::NoForm),
+            None => guard.only_forms.then_some(Miss::NoForm),
         },
         _ => None,
     }

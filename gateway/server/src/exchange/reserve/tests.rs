@@ -62,7 +62,7 @@ pub(in crate::exchange) fn buffered(gateway: &Arc<Gateway>) -> Buffered {
 }
 
 fn keyed(gateway: &Arc<Gateway>, plan: Plan) -> Box<Keyed> {
-    Box::new(Keyed { buffered: buffered(gateway), plan, deliveries: None })
+    Box::new(Keyed { buffered: buffered(gateway), plan, deliveries: None, watched: None })
 }
 
 /// Here a record's answer is a refusal of the permit too.

@@ -15,6 +15,7 @@ use super::lookup::{Confirmation, Input, Plan};
 use super::permit::{Dispatched, Reserved};
 use super::protocol::Finding;
 use super::reply::Reply;
+use super::watched::ProtectedWrite;
 use crate::base::outcome::Outcome;
 use crate::base::problem::Problem;
 use crate::telemetry::recording::PendingCapture;
@@ -94,6 +95,8 @@ pub(crate) struct Keyed {
     pub(crate) plan: Plan,
     /// What the caller had been told when the request arrived, if the route needs that.
     pub(crate) deliveries: Option<Box<Deliveries>>,
+    /// Set when the request is sent, to recognise a retry that misses its record.
+    pub(crate) watched: Option<ProtectedWrite>,
 }
 
 impl Keyed {

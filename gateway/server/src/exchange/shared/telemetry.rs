@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use http::request::Parts;
-use oncegate_core::{Fence, Identity};
+use oncegate_core::{Fence, Identity, Key};
 use oncegate_policy::Route;
 
 use crate::telemetry::metrics::{KeyMisuse, OperationMetrics, TimedStep};
@@ -19,6 +19,7 @@ pub(crate) struct Telemetry {
     pub(crate) trace: Option<Trace>,
     found: OnceLock<(Arc<Route>, Arc<OperationMetrics>)>,
     identity: OnceLock<Identity>,
+    key_without_caller: OnceLock<Key>,
     attributes: OnceLock<Vec<(String, String)>>,
     /// 0 until the request is sent upstream.
     fence: AtomicU64,
@@ -34,6 +35,7 @@ impl Telemetry {
             trace,
             found: OnceLock::new(),
             identity: OnceLock::new(),
+            key_without_caller: OnceLock::new(),
             attributes: OnceLock::new(),
             fence: AtomicU64::new(0),
             steps: Default::default(),
@@ -67,6 +69,15 @@ impl Telemetry {
 
     pub(crate) fn identity(&self) -> Option<Identity> {
         self.identity.get().copied()
+    }
+
+    /// Keeps the client's key of a request that gets no identity, to recognise its retry. It is never shown.
+    pub(crate) fn set_key_without_caller(&self, key: &Key) {
+        let _ = self.key_without_caller.set(key.clone());
+    }
+
+    pub(crate) fn key_without_caller(&self) -> Option<&str> {
+        self.key_without_caller.get().map(Key::expose)
     }
 
     /// Only the first call counts. That is usually from the plugin that found the key.

@@ -2,6 +2,7 @@
 //! release.
 
 use oncegate_core::{Fingerprint, Identity, Key, OnUnknown};
+use oncegate_plugin_host::KeySource;
 use oncegate_policy::KeyRule;
 
 use super::outputs::{RuleOutput, RuleOutputs, Source};
@@ -171,6 +172,9 @@ impl Candidates {
                 }
                 // Only an error under the route's own rule is reported to the client.
                 Err(why) if *source == Source::Plugins && *rule == context.rule() => {
+                    if let KeySource::Client(key) = &output.tracking.key {
+                        context.telemetry.set_key_without_caller(key);
+                    }
                     self.no_key.get_or_insert_with(|| refusal(context, why));
                 }
                 Err(_) => {}

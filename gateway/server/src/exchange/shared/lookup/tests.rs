@@ -371,7 +371,9 @@ async fn record(writer: Writer, request: &Buffered) -> Option<FirstExecution> {
 
 async fn outcome(buffered: Buffered) -> &'static str {
     let Ok(plan) = plan(buffered.lookup_input()).await else { return "no key" };
-    match reserve_all(&Keyed { buffered, plan, deliveries: None }, OnUnknown::Hold).await {
+    match reserve_all(&Keyed { buffered, plan, deliveries: None, watched: None }, OnUnknown::Hold)
+        .await
+    {
         Ok(ReserveOutcome::Granted(permit)) => {
             permit.release().await;
             "executed"

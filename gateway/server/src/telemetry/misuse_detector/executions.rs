@@ -1,0 +1,130 @@
+//! The writes with a key that have reached the upstream recently, and whether one repeats another against
+//! the policy.
+
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+const SLOTS: usize = 4096;
+/// How long after the end of a write its retry is recognised.
+const WINDOW: Duration = Duration::from_secs(10 * 60);
+
+/// Why a retry has not met the record of its first attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum RetryCause {
+    /// The key is in a header that no plugin has read.
+    UnreadHeader,
+    /// The request calls a method or tool that the plugin's configuration does not name.
+    UnlistedCall,
+    NoCaller,
+    OtherCaller,
+    /// The route has no guard.
+    Unguarded,
+}
+
+impl RetryCause {
+    /// The stable name: metric label and log field.
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::UnreadHeader => "unread-header",
+            Self::UnlistedCall => "unlisted-call",
+            Self::NoCaller => "no-caller",
+            Self::OtherCaller => "other-caller",
+            Self::Unguarded => "unguarded",
+        }
+    }
+}
+
+/// A write that the upstream may have executed. All numbers but `generation` are digests.
+#[derive(Clone, Copy)]
+pub(crate) struct Execution {
+    pub(crate) body: u64,
+    pub(crate) generation: u64,
+    /// Its record, or why it has none.
+    pub(crate) record: Result<RecordDigests, RetryCause>,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct RecordDigests {
+    pub(crate) key: u64,
+    pub(crate) caller: u64,
+    pub(crate) fingerprint: u64,
+}
+
+impl Execution {
+    /// `None` if this is another write than `first`, or if the policy has let it run again.
+    fn repeats(&self, first: &Self) -> Option<RetryCause> {
+        let has_same_body = self.body == first.body;
+        match (first.record, self.record) {
+            (_, Err(cause)) => has_same_body.then_some(cause),
+            // A reload has repaired the route, or has given up the key on purpose.
+            (_, Ok(_)) if self.generation != first.generation => None,
+            (Err(cause), Ok(_)) => has_same_body.then_some(cause),
+            (Ok(first), Ok(own)) if own.key != first.key => {
+                has_same_body.then_some(RetryCause::UnreadHeader)
+            }
+            // With the same caller, the store has decided: the key was freed, or had expired.
+            (Ok(first), Ok(own)) => (own.caller != first.caller
+                && own.fingerprint == first.fingerprint)
+                .then_some(RetryCause::OtherCaller),
+        }
+    }
+}
+
+/// Each slot has two entries. The first stays for the whole [`WINDOW`], and the second is the newest. So
+/// under heavy traffic quick retries are still seen, and a sample of the slow ones.
+pub(super) struct RecentExecutions(Box<[Mutex<[Option<Entry>; 2]>]>);
+
+#[derive(Clone, Copy)]
+struct Entry {
+    request: u64,
+    execution: Execution,
+    expires: Instant,
+}
+
+impl Default for RecentExecutions {
+    fn default() -> Self {
+        Self((0..SLOTS).map(|_| Mutex::new([None; 2])).collect())
+    }
+}
+
+impl RecentExecutions {
+    /// Remembers an execution. Returns the cause if it repeats an earlier one of this `request`.
+    pub(super) fn add(
+        &self,
+        request: u64,
+        execution: Execution,
+        now: Instant,
+    ) -> Option<RetryCause> {
+        let slot = &self.0[(request % SLOTS as u64) as usize];
+        let mut slot = slot.lock().unwrap_or_else(PoisonError::into_inner);
+        let [lasting, newest] = &mut *slot;
+        let is_taken = lasting.is_some_and(|other| other.request != request && other.expires > now);
+        let is_newest = newest.is_some_and(|entry| entry.request == request);
+        let place = if is_taken || is_newest { newest } else { lasting };
+        let earlier = place.replace(Entry { request, execution, expires: now + WINDOW });
+        let first = earlier.filter(|entry| entry.request == request && entry.expires > now)?;
+        execution.repeats(&first.execution)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const UNGUARDED: Execution =
+        Execution { body: 1, generation: 1, record: Err(RetryCause::Unguarded) };
+
+    #[test]
+    fn a_full_table_sees_quick_retries_and_a_sample_of_slow_ones() {
+        let (table, now) = (RecentExecutions::default(), Instant::now());
+        let writes = 10 * SLOTS as u64;
+        assert!((0..writes).all(|request| table.add(request, UNGUARDED, now).is_none()));
+        for request in [writes - 1, 0] {
+            assert_eq!(
+                table.add(request, UNGUARDED, now + WINDOW / 2),
+                Some(RetryCause::Unguarded)
+            );
+        }
+        assert_eq!(table.add(1, UNGUARDED, now + WINDOW), None, "too late for a retry");
+    }
+}
