@@ -27,6 +27,8 @@ fn policy(upstream: &Upstream) -> Policy {
         .plugin("own-header", "builtin:header-key", "{ header = \"X-Order\" }")
         .plugin("graphql", "builtin:graphql", "{}")
         .plugin("tools", "builtin:mcp", "{ tools = { pay = { derive = true } } }")
+        .fingerprint("content", &["body"])
+        .route(lenient("derived", "/derived").set("key", "[\"content\"]"))
         .route(lenient(OPERATION, PAYMENTS))
         .route(lenient("own", "/own").set("key", "[\"own-header\"]"))
         .route(lenient("graphql", "/graphql").set("key", "[\"graphql\"]"))
@@ -204,4 +206,20 @@ async fn the_warning_outlasts_an_idle_reload_and_ends_with_the_repair() {
     world.gateway.reload(policy(&world.upstream).route(lenient("order", "/v2/orders"))).await;
     world.send(request).await.is_fresh(201);
     assert_eq!(route_warnings(&world.gateway).await, [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_derived_key_is_a_retry_only_from_the_same_sender() {
+    let (world, issuer) = (start().await, Issuer::new("one"));
+    let order = || Request::post("/derived").json(BODY);
+    let token = |user, id: u8| format!("Bearer {}", issuer.token_with(user, json!({ "jti": id })));
+    for user in ["a", "b"] {
+        world.send(order().header("Authorization", token(user, 1))).await.is_fresh(201);
+        world.send(order().header("X-Account", user)).await;
+    }
+    assert_eq!(route_warnings(&world.gateway).await, [""; 0]);
+    world.send(order().header("Authorization", token("a", 2))).await.is_fresh(201);
+    world.send(order().header("X-Account", "a")).await;
+    let expected = ["derived ran-twice-no-caller", "derived ran-twice-other-caller"];
+    assert_eq!(route_warnings(&world.gateway).await, expected);
 }

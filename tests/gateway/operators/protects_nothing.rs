@@ -81,6 +81,8 @@ async fn each_cause_is_named() {
         "refused no-caller",
         "put unlisted-method",
         "forms no-form",
+        "anonymous ran-twice-no-caller",
+        "everything-else ran-twice-unguarded",
     ];
     assert_eq!(route_warnings(&world.gateway).await, expected);
 }
@@ -148,7 +150,10 @@ async fn a_reload_begins_a_new_count() {
     let only_put = format!("{{ methods = [\"PUT\"], path = {PAYMENTS:?} }}");
     gateway.reload(Policy::payments_with(&world.upstream, "match", &only_put)).await;
     repeat(gateway, WRITES_MIN, &payment(KEY)).await;
-    assert_eq!(route_warnings(gateway).await, ["create-payment unlisted-method"]);
+    assert_eq!(
+        route_warnings(gateway).await,
+        ["create-payment unlisted-method", "create-payment guard-removed"]
+    );
     gateway.reload(usual).await;
     assert_eq!(route_warnings(gateway).await, [""; 0]);
 }

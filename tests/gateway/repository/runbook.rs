@@ -57,7 +57,8 @@ fn the_runbook_quotes_messages_as_the_gateway_writes_them() {
             && !quote.starts_with("oncegate")
             && !quote.contains(['=', '{', '/', '\n'])
     };
-    let quotes: Vec<&str> = runbook.split('`').skip(1).step_by(2).filter(is_message).collect();
+    let prose: String = runbook.split("```").step_by(2).collect();
+    let quotes: Vec<&str> = prose.split('`').skip(1).step_by(2).filter(is_message).collect();
     assert!(quotes.len() > 5, "{quotes:?}");
     for quote in quotes {
         assert!(quote.split('…').all(|words| source.contains(words)), "no such message: {quote}");

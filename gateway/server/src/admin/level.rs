@@ -65,6 +65,11 @@ pub(super) fn warnings(gateway: &Gateway, generation: &Generation) -> Vec<Value>
     for (operation, _) in with_receipts(gateway, generation).into_iter().filter(|(_, is)| *is) {
         all.push(warning(operation, "receipts-distrusted", FALLEN_BACK));
     }
+    for Finding { operation, cause, detail } in
+        gateway.protection_watch.check(&gateway.metrics, generation)
+    {
+        all.push(warning(&operation, cause.as_str(), &detail));
+    }
     for (operation, cause, detail) in
         gateway.misuse_detector.missed_retries.warnings(SystemTime::now())
     {
@@ -73,11 +78,6 @@ pub(super) fn warnings(gateway: &Gateway, generation: &Generation) -> Vec<Value>
     let removed = gateway.fleet.history.removed_guards.load();
     for (operation, detail) in removed.warnings(&generation.coverage, SystemTime::now()) {
         all.push(warning(&operation, "guard-removed", &detail));
-    }
-    for Finding { operation, cause, detail } in
-        gateway.protection_watch.check(&gateway.metrics, generation)
-    {
-        all.push(warning(&operation, cause.as_str(), &detail));
     }
     all
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use http::request::Parts;
-use oncegate_core::{Fence, Identity, Key};
+use oncegate_core::{Fence, Identity};
 use oncegate_policy::Route;
 
 use crate::telemetry::metrics::{KeyMisuse, OperationMetrics, TimedStep};
@@ -19,7 +19,7 @@ pub(crate) struct Telemetry {
     pub(crate) trace: Option<Trace>,
     found: OnceLock<(Arc<Route>, Arc<OperationMetrics>)>,
     identity: OnceLock<Identity>,
-    key_without_caller: OnceLock<Key>,
+    key_without_caller: OnceLock<String>,
     attributes: OnceLock<Vec<(String, String)>>,
     /// 0 until the request is sent upstream.
     fence: AtomicU64,
@@ -71,13 +71,13 @@ impl Telemetry {
         self.identity.get().copied()
     }
 
-    /// Keeps the client's key of a request that gets no identity, to recognise its retry. It is never shown.
-    pub(crate) fn set_key_without_caller(&self, key: &Key) {
-        let _ = self.key_without_caller.set(key.clone());
+    /// Keeps the key of a request that gets no identity, to recognise its retry. It is never shown.
+    pub(crate) fn set_key_without_caller(&self, key: String) {
+        let _ = self.key_without_caller.set(key);
     }
 
     pub(crate) fn key_without_caller(&self) -> Option<&str> {
-        self.key_without_caller.get().map(Key::expose)
+        self.key_without_caller.get().map(String::as_str)
     }
 
     /// Only the first call counts. That is usually from the plugin that found the key.

@@ -4,6 +4,7 @@
 //! two attempts that overlap, the one that ends last counts as the retry.
 
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
@@ -31,13 +32,15 @@ pub(crate) struct ProtectedWrite {
 }
 
 impl ProtectedWrite {
-    /// `None` if the client has sent no key. Equal derived keys of two callers are usual.
+    /// `None` if no retry of it could be recognised.
     pub(crate) fn of(context: &Context, parts: &Parts, body: &[u8], plan: &Plan) -> Option<Self> {
         let (scope, key) = (&context.guard().scope, plan.key.expose());
+        // Two callers often have the same derived key. Only a token can show that they are one.
+        let is_telling = !plan.is_derived || scope.header() == Some("authorization");
         let keys = WriteKeys::of(WriteHead {
             parts,
             scope_header: scope.header(),
-            found_key: (!plan.is_derived).then_some(key),
+            found_key: is_telling.then_some(key),
             is_protected: true,
         })?;
         let record = Ok(RecordDigests {
@@ -46,8 +49,11 @@ impl ProtectedWrite {
             caller: if *scope == ScopeSource::Shared { 0 } else { digest_of(&plan.primary.scope) },
             fingerprint: digest_of(&plan.primary.fingerprint.digest),
         });
-        let generation = context.generation.number;
-        Some(Self { keys, execution: Execution { body: body_digest(body), generation, record } })
+        let (generation, retention) = (context.generation.number, plan.primary.retention);
+        Some(Self {
+            keys,
+            execution: Execution { body: body_digest(body), generation, retention, record },
+        })
     }
 
     /// Call it unless the key was freed.
@@ -149,7 +155,10 @@ impl Drop for UnprotectedWrite {
         let body = self.body.lock().unwrap_or_else(PoisonError::into_inner);
         if self.may_have_run && body.length >= self.body_bytes_min {
             let generation = self.context.generation.number;
-            let execution = Execution { body: body.digest(), generation, record: Err(self.cause) };
+            let retention =
+                self.context.route.guard.as_ref().map_or(Duration::MAX, |guard| guard.retention);
+            let execution =
+                Execution { body: body.digest(), generation, retention, record: Err(self.cause) };
             report(&self.context, (&self.target.0, &self.target.1), &self.keys, execution);
         }
     }

@@ -34,11 +34,13 @@ impl RetryCause {
     }
 }
 
-/// A write that the upstream may have executed. All numbers but `generation` are digests.
+/// A write that the upstream may have executed. Of its content it has only digests.
 #[derive(Clone, Copy)]
 pub(crate) struct Execution {
     pub(crate) body: u64,
     pub(crate) generation: u64,
+    /// After this time, the policy lets the write run again anyway.
+    pub(crate) retention: Duration,
     /// Its record, or why it has none.
     pub(crate) record: Result<RecordDigests, RetryCause>,
 }
@@ -101,7 +103,8 @@ impl RecentExecutions {
         let is_taken = lasting.is_some_and(|other| other.request != request && other.expires > now);
         let is_newest = newest.is_some_and(|entry| entry.request == request);
         let place = if is_taken || is_newest { newest } else { lasting };
-        let earlier = place.replace(Entry { request, execution, expires: now + WINDOW });
+        let expires = now + WINDOW.min(execution.retention);
+        let earlier = place.replace(Entry { request, execution, expires });
         let first = earlier.filter(|entry| entry.request == request && entry.expires > now)?;
         execution.repeats(&first.execution)
     }
@@ -111,8 +114,12 @@ impl RecentExecutions {
 mod tests {
     use super::*;
 
-    const UNGUARDED: Execution =
-        Execution { body: 1, generation: 1, record: Err(RetryCause::Unguarded) };
+    const UNGUARDED: Execution = Execution {
+        body: 1,
+        generation: 1,
+        retention: Duration::MAX,
+        record: Err(RetryCause::Unguarded),
+    };
 
     #[test]
     fn a_full_table_sees_quick_retries_and_a_sample_of_slow_ones() {
@@ -126,5 +133,13 @@ mod tests {
             );
         }
         assert_eq!(table.add(1, UNGUARDED, now + WINDOW), None, "too late for a retry");
+    }
+
+    #[test]
+    fn a_repeat_after_the_retention_is_no_missed_retry() {
+        let (table, now) = (RecentExecutions::default(), Instant::now());
+        let short = Execution { retention: Duration::from_secs(10), ..UNGUARDED };
+        table.add(1, short, now);
+        assert_eq!(table.add(1, short, now + short.retention), None);
     }
 }

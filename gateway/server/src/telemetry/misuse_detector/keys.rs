@@ -41,7 +41,8 @@ pub(super) fn unquoted(value: &[u8]) -> &[u8] {
     }
 }
 
-/// Whether two callers would hardly choose this key both, as they would `1` or `order-2027-000001`.
+/// Whether two callers would hardly choose this key both, as they would `1` or `order-2027-000001`. A
+/// derived key is equal for all callers, also one that an outer gateway has sent.
 pub(super) fn is_random(key: &[u8]) -> bool {
     let is_uuid = |part: &[u8]| {
         let has_dashes =
@@ -50,6 +51,7 @@ pub(super) fn is_random(key: &[u8]) -> bool {
     };
     let is_turn = |pair: &&[u8]| matches!(pair, [b'0'..=b'9', b'a'..=b'z' | b'A'..=b'Z'] | [b'a'..=b'z' | b'A'..=b'Z', b'0'..=b'9']);
     key.len() >= RANDOM_BYTES_MIN
+        && !key.starts_with(b"derived:")
         && (key.windows(36).any(is_uuid)
             || key.windows(2).filter(is_turn).nth(RANDOM_TURNS_MIN - 1).is_some())
 }
@@ -65,6 +67,7 @@ mod tests {
             ("retry-00000000-0000-0000-0000-000000000001", true),
             ("01ARZ3NDEKTSV4RRFFQ69G5FAV", true),
             ("9f86d081884c7d659a2feaa0c55ad015", true),
+            ("derived:9f86d081884c7d659a2feaa0c55ad015", false),
             ("1", false),
             ("a1b2c3", false),
             ("00000000000000000000000000000001", false),

@@ -27,7 +27,7 @@ pub(crate) fn digest_of(bytes: &[u8]) -> u64 {
 pub(crate) struct WriteHead<'a> {
     pub(crate) parts: &'a Parts,
     pub(crate) scope_header: Option<&'a str>,
-    /// The client's key, if a plugin has found it.
+    /// The key that a plugin has found.
     pub(crate) found_key: Option<&'a str>,
     pub(crate) is_protected: bool,
 }

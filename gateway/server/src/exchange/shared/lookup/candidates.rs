@@ -19,6 +19,7 @@ use crate::exchange::shared::identity::{
     derivation_of, retention_of,
 };
 use crate::rules::generation::FormerSecret;
+use crate::telemetry::misuse_detector::body_digest;
 
 /// The identities of a request, before the store is asked.
 #[expect(clippy::large_enum_variant, reason = "the usual request allocates nothing for its plan")]
@@ -172,9 +173,7 @@ impl Candidates {
                 }
                 // Only an error under the route's own rule is reported to the client.
                 Err(why) if *source == Source::Plugins && *rule == context.rule() => {
-                    if let KeySource::Client(key) = &output.tracking.key {
-                        context.telemetry.set_key_without_caller(key);
-                    }
+                    keep_key_without_caller(context, output);
                     self.no_key.get_or_insert_with(|| refusal(context, why));
                 }
                 Err(_) => {}
@@ -328,6 +327,21 @@ fn replaces_unsettled(context: &Context, rule: KeyRule<'_>, output: &PluginOutpu
 
 fn is_webhook(context: &Context, rule: KeyRule<'_>, output: &PluginOutput) -> bool {
     context.generation.reads_webhook_ids(&rule.plugins[output.plugin])
+}
+
+/// Lets the gateway recognise the retry of a request that has a key, and gets no record.
+fn keep_key_without_caller(context: &Context, output: &PluginOutput) {
+    context.telemetry.set_key_without_caller(match &output.tracking.key {
+        KeySource::Client(key) => key.expose().to_owned(),
+        // On such a route, people repeat a request on purpose, such as a sign-in.
+        KeySource::Derived(_)
+            if context.options().only_consecutive || context.guard().only_forms =>
+        {
+            return;
+        }
+        // Only an equal request counts as its retry, so the key need not be derived once more.
+        KeySource::Derived(_) => body_digest(&output.view.body).to_string(),
+    });
 }
 
 fn refusal(context: &Context, why: DerivationError) -> NoKey {
