@@ -445,6 +445,22 @@ step("a route that protects nothing, and one that has fallen back, say why", asy
   await see(page, "no route with this");
 });
 
+step("a removed guard, a change that waits and a retry that got through are named", async (t) => {
+  const open = (path) => `[[route]]\noperation = "open"\nmatch = { path = "${path}" }\nupstream = "orders"\n`;
+  const page = await signedIn(t);
+  await see(page, "add-tip: POST /v1/tips is no longer guarded");
+  first.write({ more: open("/v2/{*rest}") });
+  await until("the route is there", async () => (await first.get("routes?operation=open")).routes.length);
+  for (const key of ["order-1", "order-1"]) await first.send("/v2/orders", key);
+  await see(page, /open: 1 retry reached the API again, .* POST \/v2\/orders with Idempotency-Key/);
+  first.write({ more: open("/v1/tips") });
+  await page.getByRole("link", { name: "See which" }).click();
+  await see(page, "would lose its guard");
+  await look(page, "lost-protection");
+  first.write();
+  await see(page, "The last reload was applied");
+});
+
 step("an unreadable record is left out of many, and can be removed alone", async (t) => {
   const key = { operation: "create-refund", scope: "shop-7", key: "damaged" };
   await first.send("/v1/refunds", key.key);

@@ -24,7 +24,7 @@ export function routes(signal) {
     all = data?.routes;
     warned = new Set(data?.route_warnings.filter(({ code }) => PROTECTS_NOTHING.includes(code)).map(({ operation }) => operation));
     if (!data) return render(list, missing(error));
-    render(reload, routeWarnings(data.route_warnings), lastReload(data.last_reload));
+    render(reload, routeWarnings(data.route_warnings), lastReload(data.last_reload, data.route_warnings));
     search.oninput();
     render(rest, panel("Policies", "This gateway", facts([
       ["Generation", `${data.generation}, loaded ${relative(data.since)}`],
@@ -73,7 +73,7 @@ function protection(mode, level) {
   return mode === "shadow" ? badge("note", "Shadow mode") : badge(...LEVELS[level]);
 }
 
-function lastReload(last) {
+function lastReload(last, warnings) {
   if (!last) return null;
   if (!last.ok) {
     const lead = last.waits_until ? "A saved change would remove a guard." : `The last reload was refused ${relative(last.at)}.`;
@@ -82,8 +82,9 @@ function lastReload(last) {
       el("pre", {}, last.error));
   }
   const restart = last.needs_restart.length > 0 && el("p", {}, `These settings need a restart: ${last.needs_restart.join(", ")}.`);
+  const notes = last.notes.filter((note) => !warnings.some(({ detail }) => note.endsWith(detail)));
   return notice(restart ? "note" : "good", el("p", {}, `The last reload was applied ${relative(last.at)}.`),
-    restart, last.notes.map((note) => el("p", {}, note)));
+    restart, notes.map((note) => el("p", {}, note)));
 }
 
 /** `#routes/OPERATION`. Unguarded routes may share an operation, so there may be several. */
