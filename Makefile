@@ -109,6 +109,11 @@ growth: setup-test build
 drill: setup-test build
 	@ulimit -Sn 4096 && $(BUILT)/harness drill $(DRILL)
 
+# Damages the set-up of each recipe, and sends retries. A part: make misconfigure SEED=7 RECIPE=json CASE=cut
+# BY=restart, or CASE=quick. Last line: `misconfigurations: N tried, 0 silent`.
+misconfigure: setup-test build
+	@$(BUILT)/harness misconfigure seed=$(SEED) recipe=$(RECIPE) case=$(CASE) by=$(BY)
+
 # Twenty failovers of PostgreSQL under load. To see a loss: make postgres-failover FAILOVERS="3 asynchronous".
 # Last line: `failovers: 20, operations: N, 0 twice, 0 lost`.
 postgres-failover: setup-test build

@@ -35,6 +35,7 @@ jobs:
           - edge
           - growth
           - drill
+          - misconfigure
           - postgres-failover
           - chaos
           - chaos-mistakes

@@ -8,4 +8,5 @@ pub mod edge;
 pub mod faults;
 pub mod growth;
 pub mod languages;
+pub mod misconfigure;
 pub mod postgres_failover;

@@ -8,5 +8,6 @@ mod chain;
 mod drill;
 mod edge;
 mod faults;
+mod misconfigure;
 mod postgres_failover;
 mod raw;

@@ -60,7 +60,7 @@ async fn play(chaos: Chaos) -> Result<bool> {
     Ok(verdict.is_good())
 }
 
-fn one_of<T: Copy + Display>(all: &[T], name: &str) -> Result<T> {
+pub(crate) fn one_of<T: Copy + Display>(all: &[T], name: &str) -> Result<T> {
     all.iter().copied().find(|one| one.to_string() == name).with_context(|| {
         let names: Vec<String> = all.iter().map(T::to_string).collect();
         format!("`{name}` is none of: {}", names.join(", "))

@@ -7,6 +7,7 @@ mod drill;
 mod edge;
 mod growth;
 mod languages;
+mod misconfigure;
 mod postgres_failover;
 mod shadow;
 
@@ -20,7 +21,8 @@ const USAGE: &str = "usage: harness canary | chain \
                      | chaos [seed=N] [seconds=N] [topology=NAME] [mistake=NAME] | chaos-mistakes \
                      | drill [small] [mistake] [standalone | cluster | postgres] \
                      | edge | faults [ID… | --table] | growth [ID…] \
-                     | languages [LANGUAGE…] | postgres-failover [COUNT] [asynchronous] | shadow [FILE]";
+                     | languages [LANGUAGE…] | misconfigure [seed=N] [recipe=NAME] [case=NAME] [by=WAY] \
+                     | postgres-failover [COUNT] [asynchronous] | shadow [FILE]";
 
 #[tokio::main]
 async fn main() -> Result<ExitCode> {
@@ -38,6 +40,7 @@ async fn main() -> Result<ExitCode> {
         "faults" => faults::run::run(&arguments),
         "growth" => Ok(growth::run(&arguments).await),
         "languages" => languages::run(&arguments).await,
+        "misconfigure" => misconfigure::run(&arguments).await,
         "postgres-failover" => postgres_failover::run(&arguments).await,
         "shadow" => shadow::run(arguments.first()).await,
         _ => {
