@@ -1,6 +1,6 @@
 //! The mistakes that people make with a working set-up.
 //!
-//! No address is mistyped, and of the store's path only the last name. So a damaged gateway calls no
+//! No address is mistyped, and a mistyped store has a relative path. So a damaged gateway calls no
 //! stranger, and writes only to the folder of its trial.
 
 use std::collections::HashSet;
@@ -20,6 +20,9 @@ const VARIABLES: [(&str, &str, &str); 3] = [
 
 /// What stands before the name of a header or a cookie in a policy.
 const BEFORE_HEADER: [&str; 4] = ["header = \"", "headers = [\"", "\"header:", "cookie = \""];
+
+/// The line of an operator who chooses the folder of the store.
+pub(super) const OWN_STORE: &str = "url = \"embedded:records\"";
 
 const CHANGES: [Way; 3] = [Way::Reload, Way::Restart, Way::Watcher];
 
@@ -47,16 +50,19 @@ pub(super) enum Damage {
     },
     Path(Typo),
     Header(Typo),
-    StorePath(Typo),
+    /// The sound set-up has [`OWN_STORE`], and this line takes its place.
+    Store {
+        line: String,
+    },
     /// The sound set-up has this variable under its right name.
     Variable {
         right: String,
         wrong: String,
         value: &'static str,
     },
-    /// A start from another folder. A policy that `init` has printed names no store.
+    /// A start from another folder. The policy may have [`OWN_STORE`].
     Folder {
-        is_printed: bool,
+        has_own_store: bool,
     },
     /// The clients send their keys in this header.
     Client {
@@ -115,12 +121,13 @@ impl Damage {
         match self {
             Self::Cut { kept } => lines.truncate(*kept),
             Self::Drop { line } => drop(lines.remove(*line)),
-            Self::Path(typo) | Self::Header(typo) | Self::StorePath(typo) => {
+            Self::Path(typo) | Self::Header(typo) => {
                 let line = &mut lines[typo.line];
                 let at =
                     setting(line).rfind(&typo.right).expect("`init` writes the same lines again");
                 line.replace_range(at..at + typo.right.len(), &typo.wrong);
             }
+            Self::Store { line } => return Some(policy.replace(OWN_STORE, line)),
             Self::Variable { .. } | Self::Folder { .. } | Self::Client { .. } => return None,
         }
         Some(lines.into_iter().map(|line| line + "\n").collect())
@@ -160,15 +167,7 @@ pub(super) fn cases(recipe: &Recipe, policy: &str, seed: u64) -> Vec<Case> {
     cases.retain(|case| case.damage.edit(policy).is_some_and(|text| seen.insert(settings(&text))));
 
     cases.extend(variables(seed, &mut random));
-    for (how, is_printed) in [("written", false), ("printed", true)] {
-        let description = format!("the policy that `init` has {how}, started from another folder");
-        cases.push(Case::new(
-            format!("folder-{how}"),
-            description,
-            Damage::Folder { is_printed },
-            &[Way::Restart],
-        ));
-    }
+    cases.extend(stores(&mut random));
     if recipe.has_key_header() {
         for (key_header, number) in ["X-Idempotency-Key", "Idempotence-Key"].into_iter().zip(1..) {
             let description = format!("clients send `{key_header}` for `{KEY_HEADER}`");
@@ -211,10 +210,25 @@ fn typos(recipe: &Recipe, line: usize, text: &str, random: &mut StdRng) -> Vec<C
     for header in BEFORE_HEADER.iter().flat_map(|before| quoted_after(text, before)) {
         add("header", Damage::Header, header, mistype(header, random), &Way::ALL);
     }
-    for name in quoted_after(text, "\"embedded:").filter_map(|path| path.rsplit('/').next()) {
-        add("store", Damage::StorePath, name, mistype(name, random), &[Way::Reload, Way::Restart]);
-    }
     cases
+}
+
+/// Mistakes that lead to another embedded store.
+fn stores(random: &mut StdRng) -> [Case; 4] {
+    let store = |name: &str, line: String| {
+        let description = format!("`{line}` for `{OWN_STORE}`");
+        Case::new(name.into(), description, Damage::Store { line }, &[Way::Reload, Way::Restart])
+    };
+    let folder = |name: &str, store: &str, has_own_store: bool| {
+        let description = format!("a start from another folder, with {store}");
+        Case::new(name.into(), description, Damage::Folder { has_own_store }, &[Way::Restart])
+    };
+    [
+        store("store-typo", OWN_STORE.replace("records", &mistype("records", random))),
+        store("store-comment", format!("# {OWN_STORE}")),
+        folder("folder-init", "the store of `init`", false),
+        folder("folder-own", "a relative `store.url`", true),
+    ]
 }
 
 /// Each variable in one wrong spelling. Recipes have consecutive seeds, so a run has every spelling.

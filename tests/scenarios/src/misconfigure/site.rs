@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use tokio::net::TcpStream;
 
 use super::api::{Api, GRPC, WRITE};
-use super::damage::Damage;
+use super::damage::{Damage, OWN_STORE};
 use super::recipes::{KEY_HEADER, Recipe};
 
 const POLICY: &str = "oncegate.toml";
@@ -27,7 +27,7 @@ const ALWAYS: [(&str, &str); 4] = [
 ];
 
 pub(super) struct Site {
-    /// As `init` wrote it.
+    /// Without the damage.
     pub(super) policy: String,
     recipe: &'static Recipe,
     api: Api,
@@ -57,7 +57,9 @@ impl Site {
         let (api, root) = (Api::start().await?, tempfile::tempdir()?);
         let folder = root.path().join("shop");
         fs::create_dir(&folder)?;
-        let is_printed = matches!(damage, Some(Damage::Folder { is_printed: true }));
+        // A printed policy names no store in any release, so one can be added.
+        let is_printed =
+            matches!(damage, Some(Damage::Store { .. } | Damage::Folder { has_own_store: true }));
         let mut init = Command::new(binary());
         init.current_dir(&folder).args(["init", "--api", recipe.name]);
         init.args(["--upstream", &api.address.to_string()]);
@@ -67,7 +69,7 @@ impl Site {
         ensure!(output.code == Some(0), "`init` failed: {}", output.err);
         let file = folder.join(POLICY);
         if is_printed {
-            fs::write(&file, output.out)?;
+            fs::write(&file, format!("{}\n[store]\n{OWN_STORE}\n", output.out))?;
         }
         let mut variable = None;
         if let Some(Damage::Variable { right, value, .. }) = damage {
@@ -105,7 +107,7 @@ impl Site {
             | Damage::Drop { .. }
             | Damage::Path(_)
             | Damage::Header(_)
-            | Damage::StorePath(_) => {}
+            | Damage::Store { .. } => {}
         }
         Ok(())
     }

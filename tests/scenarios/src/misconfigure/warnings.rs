@@ -37,14 +37,12 @@ impl Warning {
         let is_unguarded = self.code == "guard-removed";
         let finds_nothing = NOT_FOUND.contains(&self.code.as_str());
         match damage {
-            Damage::Cut { .. } | Damage::Drop { .. } => {
-                is_unguarded || ran_twice || finds_nothing || names_store
-            }
+            Damage::Cut { .. } | Damage::Drop { .. } => is_unguarded || ran_twice || finds_nothing,
             Damage::Path(_) => is_unguarded || ran_twice,
             Damage::Header(_) => ran_twice || finds_nothing,
             Damage::Client { key_header } => ran_twice && names(key_header),
             Damage::Variable { wrong, .. } => names(wrong) || names_store,
-            Damage::StorePath(_) | Damage::Folder { .. } => names_store,
+            Damage::Store { .. } | Damage::Folder { .. } => names_store,
         }
     }
 
