@@ -97,14 +97,16 @@ case!(on all,
     /// The plugin builds the request, the gateway sends it, and the plugin reads the response.
     async fn a_plugin_probes_an_unknown_key(store) {
         const BOOKED: &str = "[{\"state\":\"booked\"}]";
-        for (json, status, outcome, runs) in [
-            ("[]".to_owned(), 201, "fresh", 2),
-            (BOOKED.to_owned(), 200, "replayed", 1),
-            (large(BOOKED), 200, "replayed", 1),
+        for (success, json, status, outcome, runs) in [
+            ("booked", "[]".to_owned(), 201, "fresh", 3),
+            ("denied", "[]".to_owned(), 409, "unknown", 2),
+            ("booked", BOOKED.to_owned(), 200, "replayed", 2),
+            ("booked", large(BOOKED), 200, "replayed", 2),
         ] {
             let case = format!("{} in {} bytes", json.trim(), json.len());
             let (upstream, store) = (Upstream::start().await, Store::start(store));
             upstream.always(move |execution| match execution.method.as_str() {
+                "GET" if execution.target.ends_with("=booked") => Reply::status(200).json(BOOKED),
                 "GET" => Reply::status(200).json(&json),
                 _ => Reply::counted(execution.run),
             });
@@ -112,6 +114,7 @@ case!(on all,
                 "{ plugin = \"besides\", answer = \"probe\", after = \"0s\", tries = 0, pause = \"10ms\" }",
             );
             let (gateway, _directory) = start_with_plugin(&store, &upstream, "probe", plugin).await;
+            gateway.send(payment(success)).await.is_fresh(201);
             upstream.next(Reply::nothing(End::Reset));
             gateway.send(payment(KEY)).await.is_ambiguous_failure();
             let retry = gateway.send(payment(KEY)).await;

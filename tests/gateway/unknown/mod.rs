@@ -8,6 +8,7 @@ mod invalid_requests;
 mod late_owner;
 mod many;
 mod probe;
+mod probe_control;
 mod probe_evidence;
 mod receipts;
 mod reconcile;

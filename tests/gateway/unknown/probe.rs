@@ -16,6 +16,8 @@ use crate::common::{retry_until_finished, utc};
 
 /// The upstream's response to a probe for a key that it has executed.
 pub(super) const SUCCEEDED: &str = "{\"id\":7,\"status\":\"succeeded\"}";
+/// A key that [`answer_probes`] always finds.
+pub(super) const CONTROL: &str = "control";
 
 /// The `probe` setting. Unless `more` overrides it, only retries cause a probe, and its result
 /// counts at once.
@@ -52,6 +54,7 @@ pub(super) fn answer_probes(
     reply: impl Fn(&Execution) -> Reply + Send + Sync + 'static,
 ) {
     upstream.always(move |execution| match execution.method.as_str() {
+        "GET" if execution.target.ends_with(CONTROL) => Reply::status(200).json(SUCCEEDED),
         "GET" => reply(execution),
         _ => Reply::counted(execution.run),
     });
@@ -69,6 +72,11 @@ pub(super) fn runs(upstream: &Upstream) -> usize {
 pub(super) async fn lose_an_answer(gateway: &Gateway, upstream: &Upstream, key: &str) {
     upstream.next(Reply::nothing(End::Reset));
     gateway.send(payment(key)).await.is_ambiguous_failure();
+}
+
+/// Gives the gateway a success, without which "never happened" does not count.
+pub(super) async fn succeed_once(gateway: &Gateway) {
+    gateway.send(payment(CONTROL)).await.is_fresh(201);
 }
 
 pub(super) async fn probe_count(gateway: &Gateway, result: &str) -> u64 {
@@ -115,12 +123,13 @@ case!(on all,
         let world = World::start(store, |upstream| policy(upstream, "")).await;
         let World { gateway, upstream, .. } = &world;
         answer_probes(upstream, |_| Reply::status(404));
+        succeed_once(gateway).await;
         lose_an_answer(gateway, upstream, KEY).await;
         let retry = gateway.send(payment(KEY)).await;
         retry.is_fresh(201);
         gateway.send(payment(KEY)).await.is_replay_of(&retry);
-        assert_eq!(runs(upstream), 2, "the lost one and the retry");
-        assert_eq!(probes(upstream).len(), 1);
+        assert_eq!(runs(upstream), 3, "the success, the lost one and the retry");
+        assert_eq!(probes(upstream).len(), 5, "one round");
     }
 );
 
@@ -268,13 +277,15 @@ case!(on all,
         let World { gateway, upstream, .. } = &world;
         let gate = Gate::new();
         let held = gate.clone();
+        succeed_once(gateway).await;
         upstream.always(move |execution| match execution.run {
-            1 | 3 => Reply::nothing(End::Reset),
-            2 => Reply::status(404).held_by(&held),
+            2 | 4 => Reply::nothing(End::Reset),
+            3 | 6 | 7 => Reply::status(404).held_by(&held),
+            5 | 8 => Reply::status(200).json(SUCCEEDED),
             _ => Reply::status(200).json("{\"status\":\"pending\"}"),
         });
         gateway.send(payment(KEY)).await.is_ambiguous_failure();
-        upstream.until_runs(2).await;
+        upstream.until_runs(3).await;
         // The retry waits for the probe as long as `answer_within` allows, and then runs.
         gateway.send(payment(KEY)).await.is_ambiguous_failure();
         let later = gateway.unknown_keys().await;
@@ -283,7 +294,7 @@ case!(on all,
             (probe_count(gateway, "never-happened").await >= 1).then_some(())
         })
         .await;
-        assert_eq!(runs(upstream), 2);
+        assert_eq!(runs(upstream), 3);
         assert_eq!(gateway.unknown_keys().await, later, "as unknown as before");
         assert_eq!(gateway.metrics().await.sum("oncegate_resolutions_total", &[]), 0);
     }
@@ -346,6 +357,7 @@ case!(on all,
         let world = World::start(store, |upstream| policy(upstream, more)).await;
         let World { gateway, upstream, .. } = &world;
         answer_probes(upstream, |_| Reply::status(404));
+        succeed_once(gateway).await;
         lose_an_answer(gateway, upstream, KEY).await;
         until("the key to be free", async || {
             gateway.unknown_keys().await.is_empty().then_some(())
@@ -354,7 +366,7 @@ case!(on all,
         assert_eq!(probe_count(gateway, "too-early").await, 1);
         assert_eq!(probe_count(gateway, "never-happened").await, 1);
         gateway.send(payment(KEY)).await.is_fresh(201);
-        assert_eq!(runs(upstream), 2);
+        assert_eq!(runs(upstream), 3);
     }
 );
 

@@ -12,9 +12,10 @@ use oncegate_test_support::{
 
 use super::probe::{
     SUCCEEDED, answer_probes, lose_an_answer, policy, probe_count, probes, route, runs,
+    succeed_once,
 };
 
-async fn until_probed(gateway: &Gateway, result: &str) {
+pub(super) async fn until_probed(gateway: &Gateway, result: &str) {
     until(result, async || (probe_count(gateway, result).await > 0).then_some(())).await;
 }
 
@@ -75,10 +76,11 @@ async fn a_probe_frees_nothing_while_an_owner_without_its_lease_may_still_wait()
     let World { gateway: owner, upstream, .. } = &world;
     let other = Gateway::start(&world.store, policy(upstream)).await;
     answer_probes(upstream, |_| Reply::status(404));
+    succeed_once(&other).await;
     upstream.next(Reply::counted(1).held_by(&Gate::new()));
     let (mut client, began) = (owner.connect().await, Instant::now());
     client.send(&payment(KEY)).await.expect("sent");
-    upstream.until_runs(1).await;
+    upstream.until_runs(2).await;
     owner.pause();
     until("the retry to run", async || {
         (other.send(payment(KEY)).await.outcome() == Some("fresh")).then_some(())
@@ -99,14 +101,15 @@ case!(on all,
             true => Reply::status(200).json(SUCCEEDED),
             false => Reply::status(404).held_by(&held),
         });
+        succeed_once(gateway).await;
         lose_an_answer(gateway, upstream, KEY).await;
-        upstream.until_runs(2).await;
+        upstream.until_runs(3).await;
         gateway.reload(policy(upstream, "tries = 9, path = \"/corrected/{key}\"")).await;
         gate.open();
         until_probed(gateway, "completed").await;
         assert_eq!(probe_count(gateway, "policy-changed").await, 1);
         assert_eq!(gateway.send(payment(KEY)).await.outcome(), Some("replayed"));
-        assert_eq!(runs(upstream), 1);
+        assert_eq!(runs(upstream), 2);
     }
 );
 
@@ -118,13 +121,14 @@ async fn a_probe_that_a_reload_has_removed_frees_nothing() {
     let gate = Gate::new();
     let held = gate.clone();
     answer_probes(upstream, move |_| Reply::status(404).held_by(&held));
+    succeed_once(gateway).await;
     lose_an_answer(gateway, upstream, KEY).await;
-    upstream.until_runs(2).await;
+    upstream.until_runs(3).await;
     gateway.reload(Policy::with(upstream).route(route("").without("probe"))).await;
     gate.open();
     until_probed(gateway, "policy-changed").await;
     gateway.send(payment(KEY)).await.is_unknown();
-    assert_eq!((runs(upstream), probes(upstream).len()), (1, 1));
+    assert_eq!((runs(upstream), probes(upstream).len()), (2, 5));
 }
 
 /// The erasure comes between the question and its answer.

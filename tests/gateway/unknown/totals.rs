@@ -232,10 +232,10 @@ case!(on all,
     }
 );
 
-/// The probe of these routes says "never happened" about every key.
-fn with_wrong_probe(upstream: &Upstream, mode: &str) -> Policy {
+/// The probe of these routes says "never happened" about every key but `done`.
+fn with_denying_probe(upstream: &Upstream, mode: &str) -> Policy {
     upstream.always(|execution| match execution.method.as_str() {
-        "GET" => Reply::status(404),
+        "GET" if execution.path() != "/done" => Reply::status(404),
         _ => Reply::counted(execution.run),
     });
     let probe = "{ path = \"/{key}\", after = \"0s\", pause = \"10ms\", never_happened = { status = [404] } }";
@@ -243,39 +243,18 @@ fn with_wrong_probe(upstream: &Upstream, mode: &str) -> Policy {
     Policy::with(upstream).route(route.set("mode", mode))
 }
 
-case!(on all,
-    async fn a_gateway_without_a_control_key_distrusts_a_probe_that_failed_the_check(store) {
-        let policy = |upstream: &Upstream| with_wrong_probe(upstream, "\"enforce\"");
-        let World { gateway, upstream, store } = World::start(store, policy).await;
-        let until_distrusted = async |gateway: &Gateway| {
-            until("a probe that is not believed", async || {
-                let metrics = gateway.metrics().await;
-                (metrics.sum("oncegate_probes_total", &[("result", "unreliable")]) > 0).then_some(())
-            })
-            .await;
-        };
-        gateway.send(payment("done")).await.is_fresh(201);
-        upstream.next(Reply::nothing(End::Reset));
-        gateway.send(payment(KEY)).await.is_ambiguous_failure();
-        until_distrusted(&gateway).await;
-        gateway.terminate().await;
-        let other = Gateway::start(&store, policy(&upstream)).await;
-        until_distrusted(&other).await;
-        other.send(payment(KEY)).await.is_unknown();
-    }
-);
-
 case!(on shared,
     async fn a_key_from_shadow_mode_raises_no_alert_and_is_not_probed_from_the_store(store) {
-        let world = World::start(store, |upstream| with_wrong_probe(upstream, "\"shadow\"")).await;
+        let world = World::start(store, |upstream| with_denying_probe(upstream, "\"shadow\"")).await;
         let World { gateway, upstream, .. } = &world;
         upstream.next(Reply::nothing(End::Reset));
         gateway.send(payment("watched")).await;
         until_total(gateway, 1).await;
         assert_eq!(gateway.metrics().await.sum("oncegate_unknown_keys", &[]), 0);
-        gateway.reload(with_wrong_probe(upstream, "\"enforce\"")).await;
+        gateway.reload(with_denying_probe(upstream, "\"enforce\"")).await;
+        gateway.send(payment("done")).await.is_fresh(201);
         // This one is held by a gateway that dies, so only a probe from the store can free it.
-        let dying = Gateway::start(&world.store, with_wrong_probe(upstream, "\"enforce\"").to_string().replace("10ms", "5m")).await;
+        let dying = Gateway::start(&world.store, with_denying_probe(upstream, "\"enforce\"").to_string().replace("10ms", "5m")).await;
         upstream.next(Reply::nothing(End::Reset));
         dying.send(payment("guarded")).await.is_ambiguous_failure();
         dying.terminate().await;

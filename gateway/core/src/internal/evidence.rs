@@ -54,7 +54,7 @@ pub enum SentKey {
 /// Why somebody wants a key freed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Evidence {
-    /// The upstream has answered a probe with "never happened".
+    /// The upstream has answered a probe with "never happened", and has found a success in the same round.
     Probe {
         /// The key in the question.
         key: AskedKey,

@@ -38,11 +38,22 @@ pub(crate) fn became_unknown(keyed: &Keyed, identity: Identity, fence: Fence) {
     }
 }
 
-/// Remembers a successful execution as a control key. See [`control`].
-pub(crate) fn succeeded(keyed: &Keyed, fence: Fence) {
+/// Remembers an execution as a control key, if it has succeeded. See [`control`].
+pub(crate) fn answered(keyed: &Keyed, status: u16, fence: Fence) {
     let context = &keyed.buffered.context;
-    if context.guard().probe.is_some() {
-        context.gateway.probes.controls.succeeded(context.operation(), fence, || asked(keyed));
+    // A form succeeds with a redirect.
+    if context.guard().probe.is_some() && matches!(status, 200..300 | 302 | 303) {
+        context.gateway.probes.controls.add(context.operation(), asked(keyed), fence);
+    }
+}
+
+/// Takes the first control key after a start from a replay, so that nothing new has to run for it.
+pub(crate) async fn replayed(keyed: &Keyed, status: u16, identity: &Identity) {
+    let context = &keyed.buffered.context;
+    if !context.gateway.probes.controls.has_any(context.operation())
+        && let Ok(Some(record)) = context.gateway.store.peek(identity).await
+    {
+        answered(keyed, status, record.claim.fence);
     }
 }
 
@@ -64,9 +75,10 @@ pub(crate) async fn on_retry(keyed: &Keyed, identity: &Identity) -> bool {
     }
     let (fence, mut origin) = (record.claim.fence, origin_of(keyed));
     let Some(unknown) = enter(keyed, probe, *identity, fence, origin.clone()) else { return false };
-    let timeout = guard.answer_within.map_or(probe.timeout, |p| probe.timeout.min(p / 2));
+    let timeout = guard.answer_within.map_or(control::round_timeout(probe), |within| within / 2);
     let deadline = Instant::now() + timeout;
-    let Ok(mut last_probe) = tokio::time::timeout_at(deadline, unknown.last_probe.lock()).await
+    let Ok(mut last_probe) =
+        tokio::time::timeout(timeout.min(probe.timeout), unknown.last_probe.lock()).await
     else {
         return false;
     };
@@ -77,8 +89,7 @@ pub(crate) async fn on_retry(keyed: &Keyed, identity: &Identity) -> bool {
     }
     *last_probe = Some(Instant::now());
     origin.asked.host.clone_from(&unknown.host);
-    let left = deadline.saturating_duration_since(Instant::now());
-    match probe_once(context, probe, subject, Asker::Retry(&origin), left).await {
+    match probe_once(context, probe, subject, Asker::Retry(&origin), deadline).await {
         ProbeResult::Done => {
             gateway.probes.leave(identity, fence);
             true

@@ -79,10 +79,9 @@ pub(crate) async fn record_for(called: Called, has_client: bool) -> Recorded {
         Box::pin(repeats::note_execution(&keyed, &claimed.claim.owner, delivery)).await;
     }
     if let (Outcome::Fresh, ReplyContent::Answer(head, _)) = (recorded.outcome, &recorded.content)
-        && head.status.is_success()
         && let Some(claimed) = claims.first()
     {
-        probe::succeeded(&keyed, claimed.claim.fence);
+        probe::answered(&keyed, head.status.as_u16(), claimed.claim.fence);
     }
     if recorded.outcome == Outcome::Unknown && !keyed.will_be_resent() {
         for claimed in &claims {

@@ -117,6 +117,12 @@ async fn reserve_or_probe(
     // One probe for the record that is there, and one for a record that has replaced it.
     const PROBES_MAX: usize = 2;
     let mut outcome = reserve_unless_in_flight(keyed, OnUnknown::Hold).await?;
+    if let ReserveOutcome::Refused { verdict: ReserveVerdict::Replay { answer, .. }, identity } =
+        &outcome
+    {
+        let status = answer.status;
+        probe::replayed(keyed, status, identity).await;
+    }
     for _ in 0..PROBES_MAX {
         let Some(identity) = outcome.unknown() else { break };
         if !probe::on_retry(keyed, identity).await {

@@ -8,6 +8,7 @@
 //!   jumps.
 //! - The upstream refuses, stalls, fails, or disconnects before or after it executes.
 //! - Gateways crash, or reach their drain deadline. Clients disconnect.
+//! - A proxy answers 404 to everything, while probes settle unknown keys: see [`proxy`].
 //! - Streams pause or break off. Messages between gateways are lost, or come twice or late.
 //!
 //! The upstream's ledger is then checked: a key of a `hold` route is executed at most once, every
@@ -16,6 +17,8 @@
 //!
 //! `make simulation SEED=7` runs one seed and prints its events. `make soak SECONDS=60` runs new
 //! seeds for that time.
+
+mod proxy;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -113,10 +116,26 @@ lease = "2s"
 two_phase = true
 in_flight = { wait = "8s" }
 stream = { on_disconnect = "cancel" }
+
+[[route]]
+operation = "probed"
+match = { methods = ["POST"], path = "/probed" }
+upstream = "payments"
+key = ["key"]
+scope = "shared"
+lease = "2s"
+
+[route.probe]
+path = "/by-key/{key}"
+after = "20s"
+tries = 0
+completed = { status = [200] }
+never_happened = { status = [404] }
 "#;
+/// Without the route `probed`, which follows them.
 const ROUTE_COUNT: usize = 6;
-/// The index of the first route whose upstream answers with a stream.
-const STREAMS: usize = 4;
+/// The indexes of the routes whose upstream answers with a stream.
+const STREAMS: [usize; 2] = [4, 5];
 /// The number of events in a stream.
 const EVENTS: usize = 5;
 /// The index of the route that executes again after an unknown outcome.
@@ -185,6 +204,7 @@ struct World {
     ledger: Mutex<Vec<Execution>>,
     event_log: Mutex<String>,
     faults_stopped: AtomicBool,
+    proxy: Mutex<proxy::Proxy>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -202,6 +222,7 @@ impl World {
             ledger: Mutex::default(),
             event_log: Mutex::default(),
             faults_stopped: AtomicBool::new(false),
+            proxy: Mutex::default(),
         }
     }
 
@@ -397,7 +418,12 @@ impl Store for FlakyStore {
 
 /// The upstream's side of one connection, which serves one request.
 async fn upstream(world: Arc<World>, mut pipe: DuplexStream) {
-    let Some((key, fence)) = request(&mut pipe).await else { return };
+    let Some(head) = read_head(&mut pipe).await else { return };
+    if let Some(status) = proxy::status_for(&world, &head) {
+        sleep(up_to(Duration::from_millis(300))).await;
+        return respond(&mut pipe, status, "").await;
+    }
+    let (key, fence) = key_and_fence(&head);
     let fault = if world.are_faults_stopped() { 99 } else { below(100) };
     // Usually fast. Sometimes longer than the lease, `answer_within`, or every timeout.
     let delay = match if world.are_faults_stopped() { 0 } else { below(10) } {
@@ -431,7 +457,7 @@ async fn upstream(world: Arc<World>, mut pipe: DuplexStream) {
     match fault {
         14..20 => world.log(format_args!("upstream: key {key}: hangs up after it executed")),
         20..26 => respond(&mut pipe, 500, &format!("run {number}")).await,
-        26.. if route_of(key) >= STREAMS => {
+        26.. if STREAMS.contains(&route_of(key)) => {
             let count = if fault < 45 { below(EVENTS as u64 + 1) as usize } else { EVENTS };
             drop(stream(&mut pipe, number, count, fault >= 45).await);
         }
@@ -443,12 +469,15 @@ async fn upstream(world: Arc<World>, mut pipe: DuplexStream) {
     }
 }
 
-async fn request(pipe: &mut DuplexStream) -> Option<(usize, Option<u64>)> {
+async fn read_head(pipe: &mut DuplexStream) -> Option<String> {
     let mut bytes = Vec::new();
     while !bytes.ends_with(b"\r\n\r\n") {
         bytes.push(pipe.read_u8().await.ok()?);
     }
-    let head = String::from_utf8(bytes).expect("a head is text");
+    Some(String::from_utf8(bytes).expect("a head is text"))
+}
+
+fn key_and_fence(head: &str) -> (usize, Option<u64>) {
     let line = |name: &str| {
         let found = head.lines().find_map(|line| line.strip_prefix(name));
         found.map(|value| value.trim().to_owned())
@@ -457,7 +486,7 @@ async fn request(pipe: &mut DuplexStream) -> Option<(usize, Option<u64>)> {
     assert_eq!(line("content-length:").as_deref(), Some("0"), "{head}");
     let key = line("idempotency-key:").expect("the key goes with it");
     let key = key.trim_matches('"').parse().expect("keys are numbers");
-    Some((key, line("idempotency-fence:").map(|fence| fence.parse().expect("a number"))))
+    (key, line("idempotency-fence:").map(|fence| fence.parse().expect("a number")))
 }
 
 async fn respond(pipe: &mut DuplexStream, status: u16, body: &str) {
@@ -502,6 +531,10 @@ struct Fixture {
     settings: oncegate_policy::Settings,
     /// How many retries have joined a stream, and read it to its end.
     joined: AtomicUsize,
+    /// How many keys ran after a probe had freed them.
+    freed: AtomicUsize,
+    /// How many probes of executed keys the proxy has answered with 404.
+    denied: AtomicUsize,
 }
 
 impl Fixture {
@@ -519,6 +552,8 @@ impl Fixture {
             generation: Arc::new(generation.expect("a generation")),
             settings,
             joined: AtomicUsize::new(0),
+            freed: AtomicUsize::new(0),
+            denied: AtomicUsize::new(0),
         }
     }
 
@@ -590,7 +625,7 @@ impl Fixture {
 }
 
 fn route_of(key: usize) -> usize {
-    key % ROUTE_COUNT
+    if proxy::KEYS.contains(&key) { ROUTE_COUNT } else { key % ROUTE_COUNT }
 }
 
 /// Runs one seed. `Err` names the invariant that was broken.
@@ -679,7 +714,7 @@ async fn simulate(fixture: &Arc<Fixture>, world: &Arc<World>) -> Result<(), Stri
         let received = answers.remove(&key).unwrap_or_default();
         check_key(key, &before, &world.executions(key), &received, (&outcome, &body))?;
     }
-    Ok(())
+    proxy::simulate(fixture, world).await
 }
 
 fn check_key(
@@ -701,7 +736,7 @@ fn check_key(
             return Err(format!("key {key}: executions share a fence, or have none: {after:?}"));
         }
     }
-    let whole = |run: &Execution| match route_of(key) >= STREAMS {
+    let whole = |run: &Execution| match STREAMS.contains(&route_of(key)) {
         true => events(run.number, EVENTS).collect(),
         false => format!("run {}", run.number),
     };
@@ -772,6 +807,9 @@ fn a_thousand_seeds_keep_the_promises() {
     let joined = fixture.joined.load(Ordering::Relaxed);
     println!("seeds: 0 to {}, streams joined: {joined}", SEEDS - 1);
     assert!(joined > 50, "the seeds must cover joins");
+    let [freed, denied] = [&fixture.freed, &fixture.denied].map(|it| it.load(Ordering::Relaxed));
+    println!("keys freed by probes: {freed}, executed keys denied by the proxy: {denied}");
+    assert!(freed > 50 && denied > 50, "the seeds must cover true and false answers to probes");
 }
 
 /// Runs random seeds for `ONCEGATE_SOAK_SECONDS`, and at least ten.

@@ -1,14 +1,13 @@
 //! One probe, for a retry or in the background: reads the record, asks the upstream, and hands the answer
 //! to [`resolution`]. That decides whether "never happened" frees the key; "completed" counts at once.
 
-use std::time::Duration;
-
 use oncegate_core::internal::evidence::{self, AskedKey, Doubt, Evidence, Execution};
 use oncegate_core::{Fence, Identity, Record, Resolution, State};
 use oncegate_http::errors::chain;
 use oncegate_policy::Probe;
 use tokio::time::Instant;
 
+use super::control;
 use super::request::{self, Meaning, ProbeQuery};
 use super::table::{Origin, StoreClock};
 use crate::base::clock;
@@ -80,13 +79,13 @@ pub(super) async fn record_status(gateway: &Gateway, subject: Subject<'_>) -> Re
     }
 }
 
-/// Sends one probe and stores its result. The caller holds the key's lock.
+/// Makes one round of questions and stores its result. The caller holds the key's lock.
 pub(super) async fn probe_once(
     context: &Context,
     probe: &Probe,
     subject: Subject<'_>,
     asker: Asker<'_>,
-    within: Duration,
+    deadline: Instant,
 ) -> ProbeResult {
     let gateway = &context.gateway;
     let count = |result| gateway.metrics.probed(context.operation().as_str(), result);
@@ -119,25 +118,27 @@ pub(super) async fn probe_once(
 
     let absence = Evidence::Probe { key, asked_at, generation: context.generation.number };
     let absence = Found::Free(absence, Some(subject.fence));
-    let found = match request::send(probe, &query, within).await {
+    let mut meaning = request::send(probe, &query, deadline).await;
+    if matches!(meaning, Meaning::Definite(Resolution::NeverHappened)) {
+        if counts_from.is_some() {
+            count(result_of(Doubt::TooEarly));
+            return ProbeResult::StillUnknown(counts_from);
+        }
+        meaning = control::confirm(probe, &query, deadline).await;
+    }
+    let found = match meaning {
         Meaning::Definite(Resolution::Done(answer)) => {
             Ok(Found::Completed { status: answer.status, answer: Some(answer) })
         }
         Meaning::Definite(Resolution::DoneNotKept { status }) => {
             Ok(Found::Completed { status, answer: None })
         }
-        // The control probe is spared while the answer cannot count anyway.
-        Meaning::NotThere if counts_from.is_some() => {
-            count(result_of(Doubt::TooEarly));
-            return ProbeResult::StillUnknown(counts_from);
-        }
-        Meaning::NotThere => {
-            let left = within.saturating_sub(began.elapsed());
-            gateway.probes.controls.confirm(probe, &query, left).await.map(|()| absence)
-        }
         Meaning::Definite(Resolution::NeverHappened | Resolution::Forgotten) => Ok(absence),
         Meaning::StillUnknown(why) => Err(why),
     };
+    if matches!(found, Ok(Found::Completed { .. })) {
+        gateway.probes.controls.add(context.operation(), query.asked, subject.fence);
+    }
     let (result, is_done) = match found {
         Ok(found @ Found::Completed { answer: Some(_), .. })
             if matches!(asker, Asker::Background { .. }) =>

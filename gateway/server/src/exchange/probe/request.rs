@@ -2,7 +2,6 @@
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri, header};
@@ -48,18 +47,16 @@ enum Prober<'a> {
 /// What an answer means.
 #[derive(Debug)]
 pub(crate) enum Meaning {
-    /// The outcome of the execution.
+    /// What the upstream says about the execution.
     Definite(Resolution),
-    /// The status alone says "not found": it never happened, or the probe went to the wrong place.
-    NotThere,
     StillUnknown(Inconclusive),
 }
 
 /// Why a probe left a key unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Inconclusive {
-    /// No rule matches the answer.
-    NoRule,
+    /// No rule matches the answer, which has this status.
+    NoRule(u16),
     /// Rules for both outcomes match it.
     Contradiction,
     /// The upstream was not reached, or its answer was incomplete or late.
@@ -68,20 +65,23 @@ pub(crate) enum Inconclusive {
     NotAskable,
     /// The probe plugin failed.
     PluginFailed,
-    /// The upstream gives the same answer for a key that was executed.
+    /// The probe does not find a key that has succeeded.
     Unreliable,
+    /// This gateway knows no key that has succeeded.
+    NoControl,
 }
 
 impl Inconclusive {
     /// The metric label.
     pub(crate) fn as_str(self) -> &'static str {
         match self {
-            Self::NoRule => "no-rule",
+            Self::NoRule(_) => "no-rule",
             Self::Contradiction => "contradiction",
             Self::NoAnswer => "no-answer",
             Self::NotAskable => "not-askable",
             Self::PluginFailed => "plugin-failed",
             Self::Unreliable => "unreliable",
+            Self::NoControl => "no-control",
         }
     }
 }
@@ -136,11 +136,10 @@ impl<'a> Prober<'a> {
             Ok(plugin_host::Finding::Completed) => {
                 Meaning::Definite(Resolution::DoneNotKept { status })
             }
-            Ok(plugin_host::Finding::NeverHappened) if head.status.is_client_error() => {
-                Meaning::NotThere
-            }
             Ok(plugin_host::Finding::NeverHappened) => Meaning::Definite(Resolution::NeverHappened),
-            Ok(plugin_host::Finding::Unknown) => Meaning::StillUnknown(Inconclusive::NoRule),
+            Ok(plugin_host::Finding::Unknown) => {
+                Meaning::StillUnknown(Inconclusive::NoRule(status))
+            }
             Err(error) => Meaning::StillUnknown(query.failed(plugin, &error)),
         }
     }
@@ -172,21 +171,21 @@ impl ProbeQuery {
 }
 
 /// Sends one probe.
-pub(crate) async fn send(probe: &Probe, query: &ProbeQuery, within: Duration) -> Meaning {
-    try_send(probe, query, within).await.unwrap_or_else(Meaning::StillUnknown)
+pub(crate) async fn send(probe: &Probe, query: &ProbeQuery, deadline: Instant) -> Meaning {
+    try_send(probe, query, deadline).await.unwrap_or_else(Meaning::StillUnknown)
 }
 
 async fn try_send(
     probe: &Probe,
     query: &ProbeQuery,
-    within: Duration,
+    deadline: Instant,
 ) -> Result<Meaning, Inconclusive> {
     let prober = Prober::of(probe, query)?;
     let mut parts = prober.request(query).await?;
     parts.headers.extend(query.asked.host.clone().map(|host| (header::HOST, host)));
     add_headers(&mut parts.headers, &probe.headers, query).ok_or(Inconclusive::NotAskable)?;
     let context = &query.context;
-    let deadline = Instant::now() + within.min(probe.timeout);
+    let deadline = deadline.min(Instant::now() + probe.timeout);
     let upstream = &context.route.upstream;
     let client = &context.gateway.upstream;
     let timeout = pin!(sleep_until(deadline));
@@ -259,18 +258,15 @@ fn keep_answer(probe: &Probe, finding: Meaning, answer: impl FnOnce() -> Resolut
 /// Interprets an answer by the route's rules. If two rules disagree, the key stays unknown.
 fn judge(rules: &ProbeRules, status: u16, body: Option<&[u8]>) -> Meaning {
     let document: Option<Value> = body.and_then(|body| serde_json::from_slice(body).ok());
-    let fits = |rule: &&ProbeRule| {
+    let fits = |rule: &ProbeRule| {
         rule.status.iter().any(|pattern| pattern.covers(status))
             && rule.body.as_ref().is_none_or(|value| holds(value, document.as_ref()))
     };
-    let by_status_alone = |rule: &ProbeRule| rule.body.is_none();
-    let mut never_happened = rules.never_happened.iter().filter(fits).peekable();
-    match (rules.completed.iter().any(|rule| fits(&rule)), never_happened.peek().is_some()) {
+    match (rules.completed.iter().any(fits), rules.never_happened.iter().any(fits)) {
         (true, false) => Meaning::Definite(Resolution::DoneNotKept { status }),
-        (false, true) if never_happened.all(by_status_alone) => Meaning::NotThere,
         (false, true) => Meaning::Definite(Resolution::NeverHappened),
         (true, true) => Meaning::StillUnknown(Inconclusive::Contradiction),
-        (false, false) => Meaning::StillUnknown(Inconclusive::NoRule),
+        (false, false) => Meaning::StillUnknown(Inconclusive::NoRule(status)),
     }
 }
 
@@ -391,7 +387,6 @@ mod tests {
         let check = |status: u16, body: Option<&str>, expected: &str| {
             let outcome = match judge(&rules, status, body.map(str::as_bytes)) {
                 Meaning::Definite(found) => crate::fleet::resolution::outcome_of(&found),
-                Meaning::NotThere => "not-there",
                 Meaning::StillUnknown(why) => why.as_str(),
             };
             assert_eq!(outcome, expected, "{status} {body:?}");
@@ -405,7 +400,7 @@ mod tests {
         check(200, Some(""), "no-rule");
         check(200, None, "no-rule");
         check(303, None, "completed");
-        check(404, Some("nothing here"), "not-there");
+        check(404, Some("nothing here"), "never-happened");
         check(500, Some(&of("\"succeeded\"")), "no-rule");
     }
 

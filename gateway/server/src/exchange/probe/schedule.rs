@@ -20,6 +20,7 @@ use oncegate_policy::{PolicySet, Probe, Route};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until};
 
+use super::control::round_timeout;
 use super::once::{Asker, ProbeResult, Subject, probe_once};
 use super::table::{Origin, StoreClock};
 use crate::base::owner;
@@ -128,15 +129,19 @@ fn successor_of<'a>(policy: &'a PolicySet, then: &Route) -> Option<&'a Arc<Route
 /// Returns when the operation has no key left to probe.
 async fn run_operation(gateway: Arc<Gateway>, operation: Operation) {
     let is_on_duty = AtomicBool::new(false);
-    let duty = Duty::new(&gateway.store, format!("unknown-probes-{operation}"));
+    let has_control = || gateway.probes.controls.has_any(&operation);
     let has_work =
         || gateway.probes.operations().contains(&operation) || has_kept_keys(&gateway, &operation);
     let holding = async {
         while has_work() {
             if has_kept_keys(&gateway, &operation) {
+                // A gateway that can free no key must not keep the duty from one that can.
+                let can_free = has_control();
+                let suffix = if can_free { "" } else { "+no-control" };
+                let duty = Duty::new(&gateway.store, format!("unknown-probes-{operation}{suffix}"));
                 duty.hold(async {
                     is_on_duty.store(true, Ordering::Relaxed);
-                    while has_kept_keys(&gateway, &operation) {
+                    while has_kept_keys(&gateway, &operation) && has_control() == can_free {
                         sleep(ROUND).await;
                     }
                 })
@@ -293,7 +298,7 @@ async fn probe_key(
     let asker = Asker::Background { origin: schedule.origin.as_deref(), is_last };
     let subject = Subject { identity, fence, clock: &schedule.clock };
     let began = Instant::now();
-    let progress = probe_once(&context, probe, subject, asker, probe.timeout).await;
+    let progress = probe_once(&context, probe, subject, asker, began + round_timeout(probe)).await;
     if !matches!(progress, ProbeResult::Waiting(_) | ProbeResult::NoQuestion) {
         *last_probe = Some(began);
     }

@@ -1,7 +1,7 @@
 //! The in-memory state of probes: the unknown keys that requests have brought, and the control keys.
 
-use std::collections::{HashMap, HashSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::collections::{HashMap, HashSet, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use http::HeaderValue;
@@ -11,11 +11,14 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::records::label::KeptKey;
-use crate::rules::generation::Generation;
 use crate::telemetry::recording::ProbeCapture;
 
 /// The limit for keys that are probed, or were recently.
 const ENTRIES_MAX: usize = 1000;
+/// The limit for the control keys of an operation.
+const CONTROLS_MAX: usize = 64;
+/// How often a host gets a new control key. An upstream that shows a key with a delay would always deny the latest.
+const CONTROL_EVERY: Duration = Duration::from_secs(60);
 
 /// The unknown keys that this gateway has seen in requests.
 #[derive(Default)]
@@ -182,22 +185,61 @@ impl ProbeTable {
     }
 }
 
-/// A recent successful key of each operation.
+/// Successful keys of each operation, the preferred first. They stay in memory, because the store must not have
+/// the key of a finished request.
 #[derive(Default)]
-pub(crate) struct Controls(Mutex<HashMap<Operation, Control>>);
+pub(crate) struct Controls(Mutex<HashMap<Operation, VecDeque<Control>>>);
 
-#[derive(Clone)]
-pub(crate) struct Control {
-    pub(crate) asked: KeptKey,
-    pub(crate) fence: Fence,
-    pub(crate) since: Instant,
-    /// The generation under which the probe has told this key from one that never happened.
-    pub(crate) verified_for: Weak<Generation>,
+struct Control {
+    asked: KeptKey,
+    fence: Fence,
+    /// Until then, no newer key of its host is preferred.
+    preferred_until: Instant,
 }
 
 impl Controls {
-    pub(crate) fn lock(&self) -> MutexGuard<'_, HashMap<Operation, Control>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<Operation, VecDeque<Control>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn add(&self, operation: &Operation, asked: KeptKey, fence: Fence) {
+        let (mut all, now) = (self.lock(), Instant::now());
+        let controls = all.entry(operation.clone()).or_default();
+        controls.truncate(CONTROLS_MAX - 1);
+        match controls.iter().any(|it| it.asked.host == asked.host && now < it.preferred_until) {
+            true => controls.push_back(Control { asked, fence, preferred_until: now }),
+            false => {
+                controls.push_front(Control { asked, fence, preferred_until: now + CONTROL_EVERY })
+            }
+        }
+    }
+
+    /// A key of this host if there is one, because each host may have its own data.
+    pub(crate) fn choose(
+        &self,
+        operation: &Operation,
+        host: Option<&HeaderValue>,
+    ) -> Option<(KeptKey, Fence)> {
+        let all = self.lock();
+        let controls = all.get(operation)?;
+        let control =
+            controls.iter().find(|it| it.asked.host.as_ref() == host).or(controls.front())?;
+        Some((control.asked.clone(), control.fence))
+    }
+
+    pub(crate) fn has_any(&self, operation: &Operation) -> bool {
+        self.lock().contains_key(operation)
+    }
+
+    /// Lets the next round try another key. The upstream may have deleted this one, or may only be away.
+    pub(crate) fn demote(&self, operation: &Operation, asked: &KeptKey) {
+        if let Some(controls) = self.lock().get_mut(operation) {
+            let failed = controls
+                .iter()
+                .position(|it| it.asked == *asked)
+                .and_then(|at| controls.remove(at));
+            controls.extend(failed.map(|it| Control { preferred_until: Instant::now(), ..it }));
+        }
     }
 }
 

@@ -1,0 +1,143 @@
+//! A probe's "never happened" counts only if a key that succeeded is found in the same round.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use oncegate_test_support::upstream::End;
+use oncegate_test_support::wait::until;
+use oncegate_test_support::world::{KEY, payment};
+use oncegate_test_support::{Gateway, Policy, Reply, StoreKind, Upstream, World, case};
+
+use super::probe::{
+    CONTROL, SUCCEEDED, answer_probes, lose_an_answer, policy, probe_count, route, runs,
+    succeed_once,
+};
+use super::probe_evidence::until_probed;
+
+async fn start() -> World {
+    let world = World::start(StoreKind::Embedded, |upstream| policy(upstream, "")).await;
+    answer_probes(&world.upstream, |_| Reply::status(404));
+    world
+}
+
+async fn retry_until_it_runs(gateway: &Gateway, key: &str) {
+    until("the retry to run", async || {
+        (gateway.send(payment(key)).await.outcome() == Some("fresh")).then_some(())
+    })
+    .await;
+}
+
+/// The upstream has executed every key. Its proxy answers 404 to the questions with these numbers, from 0.
+fn deny_questions(upstream: &Upstream, denied: Vec<usize>) {
+    let asked = AtomicUsize::new(0);
+    upstream.always(move |request| match request.method.as_str() {
+        "GET" if denied.contains(&asked.fetch_add(1, Ordering::Relaxed)) => Reply::status(404),
+        "GET" => Reply::status(200).json(SUCCEEDED),
+        _ => Reply::counted(request.run),
+    });
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_proxys_404_frees_nothing_whenever_it_begins_or_ends() {
+    let World { gateway, upstream, .. } = &start().await;
+    succeed_once(gateway).await;
+    lose_an_answer(gateway, upstream, "never-ran").await;
+    gateway.send(payment("never-ran")).await.is_fresh(201);
+
+    // One outage ends, and the next begins. Or every second instance is away.
+    let outages =
+        (1..=5).flat_map(|end| (end..=5).map(move |next| (0..end).chain(next..9).collect()));
+    for (number, denied) in outages.chain([vec![0, 2, 4, 6]]).enumerate() {
+        let key = format!("ran-{number}");
+        lose_an_answer(gateway, upstream, &key).await;
+        deny_questions(upstream, denied.clone());
+        let before = runs(upstream);
+        gateway.send(payment(&key)).await;
+        assert_eq!(runs(upstream), before, "{denied:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rule_on_the_body_needs_a_success_that_is_found_too() {
+    let probe = "{ path = \"/{key}\", after = \"0s\", tries = 0, \
+                 never_happened = { status = [404], pointer = \"/code\", equals = \"missing\" } }";
+    let policy = |upstream: &Upstream| Policy::with(upstream).route(route("").set("probe", probe));
+    let World { gateway, upstream, .. } = &World::start(StoreKind::Embedded, policy).await;
+    succeed_once(gateway).await;
+    let missing = || Reply::status(404).json("{\"code\":\"missing\"}");
+    for (key, to_control, outcome) in [
+        ("denied", missing(), "unknown"),
+        ("other-404", Reply::status(404), "unknown"),
+        ("failed", Reply::status(502), "unknown"),
+        ("found", Reply::status(200), "fresh"),
+    ] {
+        upstream.always(move |request| match request.method.as_str() {
+            "GET" if request.target.ends_with(CONTROL) => to_control.clone(),
+            "GET" => missing(),
+            _ => Reply::counted(request.run),
+        });
+        lose_an_answer(gateway, upstream, key).await;
+        assert_eq!(gateway.send(payment(key)).await.outcome(), Some(outcome), "{key}");
+    }
+    assert_eq!(probe_count(gateway, "unreliable").await, 3);
+}
+
+case!(on all,
+    async fn after_a_restart_a_key_stays_unknown_until_a_success_is_replayed(store) {
+        let World { gateway, upstream, store } = World::start(store, |it| policy(it, "")).await;
+        answer_probes(&upstream, |_| Reply::status(404));
+        succeed_once(&gateway).await;
+        lose_an_answer(&gateway, &upstream, KEY).await;
+        gateway.terminate().await;
+
+        let gateway = Gateway::start(&store, policy(&upstream, "")).await;
+        gateway.send(payment(KEY)).await.is_unknown();
+        assert_eq!(probe_count(&gateway, "no-control").await, 1);
+        gateway.until_logged("knows no successful request").await;
+        assert_eq!(gateway.send(payment(CONTROL)).await.outcome(), Some("replayed"));
+        retry_until_it_runs(&gateway, KEY).await;
+    }
+);
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_success_that_the_upstream_has_deleted_gives_way_to_another() {
+    let World { gateway, upstream, .. } = &start().await;
+    gateway.send(payment("deleted")).await.is_fresh(201);
+    upstream.next(Reply::status(303).header("Location", "/thanks"));
+    gateway.send(payment(CONTROL)).await.is_fresh(303);
+    lose_an_answer(gateway, upstream, KEY).await;
+    retry_until_it_runs(gateway, KEY).await;
+    assert_eq!(probe_count(gateway, "unreliable").await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_success_under_one_host_does_not_vouch_for_another_host() {
+    let World { gateway, upstream, .. } = &start().await;
+    upstream.always(|request| match (request.method.as_str(), request.headers.one("Host")) {
+        ("GET", Some("up.example")) => Reply::status(200).json(SUCCEEDED),
+        ("GET", _) => Reply::status(404),
+        _ => Reply::counted(request.run),
+    });
+    gateway.send(payment(CONTROL).header("Host", "up.example")).await.is_fresh(201);
+    let lost = || payment(KEY).header("Host", "away.example");
+    upstream.next(Reply::nothing(End::Reset));
+    gateway.send(lost()).await.is_ambiguous_failure();
+    gateway.send(lost()).await.is_unknown();
+    assert_eq!(probe_count(gateway, "unreliable").await, 1);
+}
+
+case!(on shared,
+    async fn a_gateway_without_a_success_does_not_keep_another_from_freeing_kept_keys(store) {
+        let policy = |it: &Upstream| Policy::with(it).route(route("tries = 1").set("keep_key", "true"));
+        let World { gateway, upstream, store } = World::start(store, policy).await;
+        answer_probes(&upstream, |_| Reply::status(404));
+        lose_an_answer(&gateway, &upstream, KEY).await;
+        gateway.terminate().await;
+        let idle = Gateway::start(&store, policy(&upstream)).await;
+        until_probed(&idle, "no-control").await;
+
+        let busy = Gateway::start(&store, policy(&upstream)).await;
+        succeed_once(&busy).await;
+        until_probed(&busy, "never-happened").await;
+        idle.send(payment(KEY)).await.is_fresh(201);
+    }
+);
