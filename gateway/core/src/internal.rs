@@ -3,3 +3,4 @@
 pub mod backoff;
 pub mod deliveries;
 pub mod evidence;
+pub mod request_kind;

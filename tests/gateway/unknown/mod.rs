@@ -12,6 +12,7 @@ mod probe_control;
 mod probe_evidence;
 mod receipts;
 mod reconcile;
+mod reconcile_kinds;
 mod resolve;
 mod shop;
 mod totals;

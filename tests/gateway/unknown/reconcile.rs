@@ -14,16 +14,16 @@ use super::shop::{
 use crate::common::utc;
 
 const APPLY: [&str; 3] = ["--apply", "--by", "ana"];
-const FREE: [&str; 6] =
+pub(super) const FREE: [&str; 6] =
     ["--others-never-happened", "--operation", OPERATION, "--since", "1h", "--until"];
-const NO_WAIT: [&str; 2] = ["--after", "0s"];
+pub(super) const NO_WAIT: [&str; 2] = ["--after", "0s"];
 
-fn now() -> String {
+pub(super) fn now() -> String {
     humantime::format_rfc3339_micros(SystemTime::now()).to_string()
 }
 
 /// Reconciles with a complete export, which the upstream has made just now.
-fn free_others(shop: &Shop, export: &str, more: &[&str]) -> CommandOutput {
+pub(super) fn free_others(shop: &Shop, export: &str, more: &[&str]) -> CommandOutput {
     shop.piped(
         export,
         "reconcile",

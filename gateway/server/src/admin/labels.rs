@@ -26,7 +26,7 @@ use crate::base::clock::{format_timestamp, now};
 use crate::base::owner;
 use crate::exchange::gateway::Gateway;
 use crate::fleet::resolution::{fence_of, is_unsettled, reason_of, rules_of};
-use crate::records::label::{KeyDigest, Label};
+use crate::records::label::{KeyDigest, Label, has_several_kinds};
 
 /// Room for 100,000 digests.
 const REQUEST_BYTES_MAX: usize = 4 << 20;
@@ -96,6 +96,11 @@ pub(super) async fn list(
         }
     }
     let rules = operation.map(|operation| rules_of(&generation, operation)).unwrap_or_default();
+    let several_kinds = generation.policy.routes.iter().any(|route| {
+        route.guard.is_some()
+            && operation == Some(route.operation.as_str())
+            && has_several_kinds(&route.matcher)
+    });
     let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     Ok(Json(json!({
         "namespace": gateway.namespace,
@@ -103,6 +108,7 @@ pub(super) async fn list(
         "after_ms": rules.upstream_timeout.map(|_| millis(rules.export_after())),
         "upstream_timeout_ms": rules.upstream_timeout.map(millis),
         "repeats_unknown": rules.repeats_unknown,
+        "several_kinds": several_kinds,
         "scanned": walk.scanned,
         "unlabelled": unlabelled,
         "records": records,
@@ -145,6 +151,8 @@ fn record_json(
         "reserved_at": format_timestamp(record.reserved_at),
         "since": format_timestamp(since),
         "key_digest": label.map(|label| hex(&label.key)),
+        "kind_digest": label.and_then(|label| label.kind).map(|kind| hex(&kind)),
+        "request": label.and_then(|label| label.request.as_deref()),
         "forwarded": is_forwarded,
         "key": label.and_then(|label| label.kept.as_ref()).map(|kept| kept.key.expose()),
     })

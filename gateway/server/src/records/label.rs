@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use http::{HeaderValue, Method};
 use oncegate_core::internal::evidence::SentKey;
+use oncegate_core::internal::request_kind::kind_of;
 use oncegate_core::{Answer, Framer, Identity, Key, Record, State};
+use oncegate_policy::{RouteMatch, Segment};
 use oncegate_store::Error;
 use percent_encoding::{CONTROLS, utf8_percent_encode};
 use sha2::{Digest, Sha256};
@@ -24,6 +26,8 @@ const REQUEST_BYTES_MAX: usize = 512;
 
 /// A digest of a key without its caller.
 pub type KeyDigest = [u8; 16];
+/// The beginning of [`key_digest`] for a [kind of request](kind_of).
+type KindDigest = [u8; 8];
 
 /// The digest by which a record is matched with a key in an upstream's files.
 pub fn key_digest(namespace: &str, key: &str) -> KeyDigest {
@@ -44,6 +48,8 @@ pub(crate) struct Label {
     pub(crate) is_forwarded: bool,
     /// For how long the record is kept once its outcome is known. In whole seconds, rounded up.
     pub(crate) retention: Duration,
+    /// If the route takes several kinds of request. Releases up to 0.4.0 ignore it.
+    pub(crate) kind: Option<KindDigest>,
     /// With `keep_key`, until the outcome is known.
     pub(crate) kept: Option<KeptKey>,
     /// Method and path, for operators: a derived key says nothing. Stored only with `kept`.
@@ -85,6 +91,30 @@ pub(crate) fn request_line(method: &Method, path: &str) -> String {
     line
 }
 
+/// Whether the requests of a route can differ in more than their ids.
+pub(crate) fn has_several_kinds(route: &RouteMatch) -> bool {
+    route.methods.len() != 1 || has_open_end(route)
+}
+
+/// `None` if the route takes only one kind of request.
+pub(crate) fn kind_digest(
+    namespace: &str,
+    route: &RouteMatch,
+    method: &Method,
+    path: &str,
+) -> Option<KindDigest> {
+    let path = if has_open_end(route) { path } else { route.path.as_str() };
+    let kind = has_several_kinds(route).then(|| kind_of(method.as_str(), path))?;
+    key_digest(namespace, &kind).first_chunk().copied()
+}
+
+/// A parameter at the end may name an action, as in `/orders/{id}/{action}`.
+fn has_open_end(route: &RouteMatch) -> bool {
+    let mut segments = route.path.segments().iter();
+    let last = segments.rfind(|it| !matches!(it, Segment::Literal(text) if text.is_empty()));
+    matches!(last, Some(Segment::Param(_) | Segment::Rest(_)))
+}
+
 /// What a record's label says about the key that the upstream got.
 pub(crate) fn sent_key(label: Option<&Label>) -> SentKey {
     match label {
@@ -99,7 +129,8 @@ impl Label {
     pub(crate) fn digests(&self) -> Vec<u8> {
         let seconds = u32::try_from(self.retention.as_millis().div_ceil(1000)).unwrap_or(u32::MAX);
         let head = [VERSION, u8::from(self.is_forwarded)];
-        [&head[..], &self.key, &self.caller, &seconds.to_be_bytes()].concat()
+        let kind = self.kind.as_slice().as_flattened();
+        [&head[..], &self.key, &self.caller, &seconds.to_be_bytes(), kind].concat()
     }
 
     pub(crate) fn to_stored(&self) -> oncegate_store::Label {
@@ -124,12 +155,13 @@ impl Label {
         let ([VERSION, flags], rest) = digests.split_first_chunk()? else { return None };
         let (key, rest) = rest.split_first_chunk()?;
         let (caller, rest) = rest.split_first_chunk()?;
-        let seconds = u32::from_be_bytes(*rest.first_chunk()?);
+        let (seconds, rest) = rest.split_first_chunk()?;
         Some(Self {
             key: *key,
             caller: *caller,
             is_forwarded: flags & 1 == 1,
-            retention: Duration::from_secs(seconds.into()),
+            retention: Duration::from_secs(u32::from_be_bytes(*seconds).into()),
+            kind: rest.first_chunk().copied(),
             kept: KeptKey::parse(secret),
             request: secret
                 .split(|byte| *byte == b'\n')
@@ -175,7 +207,15 @@ mod tests {
 
     fn label(kept: Option<KeptKey>) -> Label {
         let retention = Duration::from_secs(258);
-        Label { key: [1; 16], caller: [2; 16], is_forwarded: true, retention, kept, request: None }
+        Label {
+            key: [1; 16],
+            caller: [2; 16],
+            is_forwarded: true,
+            retention,
+            kind: None,
+            kept,
+            request: None,
+        }
     }
 
     /// Gateways of several versions share a store.
@@ -186,6 +226,8 @@ mod tests {
         let stored = label(Some(kept)).to_stored();
         let expected = format!("0101{}{}00000102", "01".repeat(16), "02".repeat(16));
         assert_eq!(hex(&stored.digests), expected);
+        let with_kind = Label { kind: Some([3; 8]), ..label(None) };
+        assert_eq!(hex(&with_kind.digests()), expected + &"03".repeat(8));
         assert_eq!(stored.secret, b"order-7\n\n+shop");
         assert_eq!(hex(&key_digest("oncegate", "order-7")), "c269fb571f88f130afea834cf90ef6f0");
     }

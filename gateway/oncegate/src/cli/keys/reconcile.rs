@@ -6,6 +6,7 @@
 //! that has taken a record over is not affected.
 
 mod check;
+mod coverage;
 mod plan;
 mod reading;
 mod records;
@@ -24,7 +25,8 @@ use oncegate_core::hex;
 use oncegate_server::KeyDigest;
 
 use self::check::Checks;
-use self::plan::{Action, Evidence, Plan};
+use self::coverage::{Coverage, parse_kind};
+use self::plan::{Action, Evidence, Plan, Why};
 use self::reading::{Reading, Search};
 use self::records::{Others, Range, Unknowns};
 use self::report::Report;
@@ -77,6 +79,10 @@ pub(super) struct Reconcile {
     /// that the upstream executed for --operation from --since to --until.
     #[arg(long, requires_all = ["operation", "since", "until"])]
     others_never_happened: bool,
+    /// Free only requests of this kind, such as 'POST /orders/{id}/pay': the file has all of them that ran.
+    /// May be repeated. `all` stands for every kind. Unless given, the kinds of which the file has a request.
+    #[arg(long, value_name = "KIND", value_parser = parse_kind, requires = "others_never_happened")]
+    covers: Vec<String>,
     /// From when the file is complete: 2027-01-31T03:00:00Z, or 90m for 90 minutes ago.
     #[arg(long, value_name = "TIME", value_parser = parse_time, requires = "others_never_happened")]
     since: Option<SystemTime>,
@@ -156,7 +162,7 @@ impl Reconcile {
             column: self.column.as_deref(),
         };
         let Reading { export, in_text } = search.read(file, &checks).map_err(invalid)?;
-        let others = match others {
+        let mut others = match others {
             Some(others) => others,
             None if export.found.is_empty() => Others::default(),
             None => Others::read(&self.admin, &export.found, None).await?,
@@ -167,6 +173,9 @@ impl Reconcile {
             record.key = record.key_digest.and_then(|digest| in_text.get(&digest)).cloned();
         }
 
+        let in_file = others.kinds.iter().copied().filter(|(key, _)| export.found.contains(key));
+        let has_several_kinds = unknowns.several_kinds == Some(true);
+        let coverage = Coverage::new(&unknowns.namespace, has_several_kinds, &self.covers, in_file);
         let plan = Plan::of(&Evidence {
             unknown: &unknowns.records,
             same_key: &others.same_key,
@@ -175,8 +184,14 @@ impl Reconcile {
             operation,
             is_single_operation: self.single_operation,
             range: range.as_ref(),
+            coverage: &coverage,
         });
-        if plan.count(Action::NeverHappened) > 0 {
+        // A damaged file covers nothing. It is refused, so that nobody answers it with `--covers`.
+        if plan.count(Action::NeverHappened) + plan.count(Action::Leave(Why::NotCovered)) > 0 {
+            let freed: HashSet<_> =
+                plan.records(Action::NeverHappened).filter_map(|it| it.kind_digest).collect();
+            let is_excluded = |kind| coverage.excludes(&kind) && !freed.contains(&kind);
+            others.controls.retain(|control| !control.kind.is_some_and(is_excluded));
             checks.before_freeing(&export, &unsettled, &others.controls).map_err(invalid)?;
         }
         let unlabelled = others.unlabelled_beside(plan.records(Action::Completed));
@@ -196,6 +211,7 @@ impl Reconcile {
             export: &export,
             is_compared: self.others_never_happened && !unsettled.is_empty(),
             range: range.as_ref(),
+            knows_kinds: unknowns.several_kinds.is_some(),
             plan: &plan,
             unlabelled,
             attempts: attempts.as_deref(),

@@ -5,7 +5,7 @@ use oncegate_policy::{Mode, ScopeSource};
 
 use super::stage::Keyed;
 use crate::base::headers::sole_value;
-use crate::records::label::{KeptKey, Label, key_digest, request_line};
+use crate::records::label::{KeptKey, Label, key_digest, kind_digest, request_line};
 
 /// All records of the execution get the same label.
 pub(crate) fn label_of(keyed: &Keyed) -> Label {
@@ -24,6 +24,12 @@ pub(crate) fn label_of(keyed: &Keyed) -> Label {
             && context.key_header().is_some()
             && keyed.takes_key(),
         retention: plan.primary.retention,
+        kind: kind_digest(
+            &context.gateway.namespace,
+            &context.route.matcher,
+            &parts.method,
+            parts.uri.path(),
+        ),
         kept,
         request: guard.keep_key.then(|| request_line(&parts.method, parts.uri.path())),
     }

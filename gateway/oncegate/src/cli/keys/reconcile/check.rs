@@ -147,11 +147,15 @@ fn incomplete(
     let succeeded = controls.iter().filter(|control| control.has_succeeded);
     let mut missing = succeeded.filter(|control| !export.found.contains(&control.key));
     let first = missing.next()?;
+    let advice = first
+        .kind
+        .map(|_| " If the file has only some kinds of request, name each: --covers 'METHOD /path'");
     Some(format!(
         "it is incomplete. Executions that succeeded between --since and --until and are not in the \
-         file: {}. One began at {}: {}\nExport again, from the primary database.",
+         file: {}. One began at {}: {}\nExport again, from the primary database.{}",
         missing.count() + 1,
         format_time(first.began),
-        first.identity
+        first.identity,
+        advice.unwrap_or_default()
     ))
 }

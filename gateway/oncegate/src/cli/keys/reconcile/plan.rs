@@ -8,6 +8,7 @@ use std::collections::{HashMap, HashSet};
 use oncegate_core::internal::evidence::Doubt;
 use oncegate_server::KeyDigest;
 
+use super::coverage::Coverage;
 use super::records::{Progress, Range, Record};
 
 pub(super) struct Evidence<'a> {
@@ -24,6 +25,7 @@ pub(super) struct Evidence<'a> {
     pub(super) is_single_operation: bool,
     /// With it, keys that are not in the file are freed.
     pub(super) range: Option<&'a Range>,
+    pub(super) coverage: &'a Coverage<'a>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,6 +39,7 @@ pub(super) enum Action {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Why {
     NotInFile,
+    NotCovered,
     ElsewhereInFile,
     SharedByCallers,
     SharedByOperations,
@@ -139,6 +142,9 @@ fn decide(
     }
     let is_forwarded = records.iter().any(|record| record.forwarded);
     let doubt = records.iter().find_map(|record| range.doubt(record, key, is_forwarded));
+    if doubt.is_none() && !records.iter().any(|record| evidence.coverage.includes(record)) {
+        return Action::Leave(Why::NotCovered);
+    }
     doubt.map_or(Action::NeverHappened, |doubt| {
         Action::Leave(match doubt {
             Doubt::MovedOn => Why::Unreadable,
@@ -182,6 +188,8 @@ mod tests {
             key_digest: Some(key),
             forwarded: true,
             key: None,
+            request: None,
+            kind_digest: None,
         }
     }
 
@@ -205,6 +213,7 @@ mod tests {
             operation,
             is_single_operation,
             range,
+            coverage: &Coverage::default(),
         };
         Plan::of(&evidence).decisions.into_iter().map(|(_, action)| action).collect()
     }

@@ -5,8 +5,9 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::time::{Duration, SystemTime};
 
 use oncegate_core::internal::evidence::{self, Doubt, End, Evidence, Execution, Rules, SentKey};
+use oncegate_core::internal::request_kind::kind_of;
 use oncegate_core::{Fence, Timestamp, UnknownReason, hex, unhex};
-use oncegate_server::KeyDigest;
+use oncegate_server::{KeyDigest, key_digest};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
@@ -20,6 +21,14 @@ const PATH: &str = "/keys/labels";
 const NO_OPERATION: &str = "-";
 /// With more, the gateway sends all records, and they are filtered here.
 const DIGESTS_SENT_MAX: usize = 100_000;
+
+/// A digest of a [kind of request](kind_of), as labels have it.
+pub(super) type KindDigest = [u8; 8];
+
+pub(super) fn kind_digest(namespace: &str, kind: &str) -> KindDigest {
+    let digest = key_digest(namespace, kind);
+    std::array::from_fn(|n| digest[n])
+}
 
 #[derive(Clone, Debug, Deserialize)]
 pub(super) struct Record {
@@ -43,6 +52,18 @@ pub(super) struct Record {
     pub(super) forwarded: bool,
     /// The key, if its route keeps it or the file has it.
     pub(super) key: Option<String>,
+    /// Method and path, if its route keeps them.
+    pub(super) request: Option<String>,
+    /// `None` if its route takes one kind of request, or the kind is not known.
+    #[serde(default, deserialize_with = "digest")]
+    pub(super) kind_digest: Option<KindDigest>,
+}
+
+impl Record {
+    pub(super) fn kind(&self) -> Option<String> {
+        let (method, path) = self.request.as_ref()?.split_once(' ')?;
+        Some(kind_of(method, path))
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
@@ -134,6 +155,8 @@ struct Page {
     /// Missing before 0.4.0.
     upstream_timeout_ms: Option<u64>,
     repeats_unknown: bool,
+    /// Missing before 0.5.0.
+    several_kinds: Option<bool>,
     unlabelled: HashMap<String, u64>,
     records: Vec<Record>,
 }
@@ -148,6 +171,8 @@ pub(super) struct Unknowns {
     pub(super) rules: Rules,
     /// Whether the gateway takes an export as evidence. Before 0.4.0 it takes only the operator's word.
     pub(super) checks_exports: bool,
+    /// Whether the operation has several kinds of request. Before 0.5.0 the gateway does not say.
+    pub(super) several_kinds: Option<bool>,
 }
 
 impl Unknowns {
@@ -176,15 +201,16 @@ impl Unknowns {
                 page.at,
                 rules,
                 page.upstream_timeout_ms.is_some(),
+                page.several_kinds,
             ));
             Ok(())
         })
         .await?;
-        let (namespace, read_at, rules, checks_exports) =
+        let (namespace, read_at, rules, checks_exports, several_kinds) =
             first.expect("a scan has at least one page");
         let mut records: Vec<Record> = records.into_values().collect();
         records.sort_unstable_by(|a, b| (a.since, &a.identity).cmp(&(b.since, &b.identity)));
-        Ok(Self { records, namespace, read_at, rules, checks_exports })
+        Ok(Self { records, namespace, read_at, rules, checks_exports, several_kinds })
     }
 
     /// The key digests of this operation, or of all.
@@ -199,6 +225,7 @@ impl Unknowns {
 pub(super) struct Control {
     pub(super) identity: String,
     pub(super) key: KeyDigest,
+    pub(super) kind: Option<KindDigest>,
     pub(super) began: SystemTime,
     /// If so, a complete file has its key.
     pub(super) has_succeeded: bool,
@@ -233,6 +260,8 @@ pub(super) struct Others {
     pub(super) controls: Vec<Control>,
     /// Read only to free keys.
     pub(super) known: KnownKeys,
+    /// Key and kind of each record of the range's operation.
+    pub(super) kinds: Vec<(KeyDigest, Option<KindDigest>)>,
     /// How many records have no label, and so cannot be compared, by operation.
     unlabelled: HashMap<String, u64>,
 }
@@ -254,7 +283,8 @@ impl Others {
     ) -> Result<Self, Failure> {
         let digests = (range.is_none() && keys.len() <= DIGESTS_SENT_MAX)
             .then(|| keys.iter().map(|digest| hex(digest)).collect::<Vec<_>>());
-        let request = json!({ "state": "all", "key_digests": digests });
+        let operation = range.map(|range| &range.operation);
+        let request = json!({ "state": "all", "key_digests": digests, "operation": operation });
         let mut others = Self::default();
         scan(admin, PATH, request, "comparing with the other records", |page| {
             let page = parse_page(page)?;
@@ -274,13 +304,22 @@ impl Others {
         if let Some(range) = range {
             let execution = BuildHasherDefault::<DefaultHasher>::new().hash_one(&record.execution);
             self.known.pairs.push((key, execution));
+            if record.operation.as_ref() == Some(&range.operation) {
+                self.kinds.push((key, record.kind_digest));
+            }
             let has_ended = matches!(record.outcome, Progress::Succeeded | Progress::Ended);
             if has_ended && range.has_start_of(&record) {
                 let has_succeeded = record.outcome == Progress::Succeeded
                     && record.forwarded
                     && range.has_end_of(&record);
                 let (identity, began) = (record.identity.clone(), record.reserved_at);
-                self.controls.push(Control { identity, key, began, has_succeeded });
+                self.controls.push(Control {
+                    identity,
+                    key,
+                    kind: record.kind_digest,
+                    began,
+                    has_succeeded,
+                });
             }
         }
         if keys.contains(&key) {
@@ -290,7 +329,14 @@ impl Others {
 }
 
 fn parse_page(page: Value) -> anyhow::Result<Page> {
-    Ok(serde_json::from_value(page)?)
+    let mut page: Page = serde_json::from_value(page)?;
+    if page.several_kinds == Some(true) {
+        // A record of 0.4.0 has no such digest, but may have its path.
+        for record in page.records.iter_mut().filter(|record| record.kind_digest.is_none()) {
+            record.kind_digest = record.kind().map(|kind| kind_digest(&page.namespace, &kind));
+        }
+    }
+    Ok(page)
 }
 
 /// An unreadable record has no times.
@@ -301,7 +347,9 @@ fn time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SystemTime, D::Err
     }
 }
 
-fn digest<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<KeyDigest>, D::Error> {
+fn digest<'de, D: Deserializer<'de>, const N: usize>(
+    deserializer: D,
+) -> Result<Option<[u8; N]>, D::Error> {
     let text = Option::<String>::deserialize(deserializer)?;
     Ok(text.and_then(|text| unhex(&text)?.try_into().ok()))
 }

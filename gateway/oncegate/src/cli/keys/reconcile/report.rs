@@ -15,6 +15,8 @@ use crate::cli::keys::many::{Attempt, Verdict};
 
 /// How many records are listed for each reason, without `--all`.
 const RECORDS_SHOWN: usize = 10;
+/// How many kinds of request are listed, without `--all`.
+const KINDS_SHOWN: usize = 50;
 
 pub(super) struct Report<'a> {
     pub(super) file: &'a str,
@@ -22,6 +24,8 @@ pub(super) struct Report<'a> {
     /// Whether its rows were compared with all records. If not, none counts as unexplained.
     pub(super) is_compared: bool,
     pub(super) range: Option<&'a Range>,
+    /// Whether the gateway tells kinds of request apart.
+    pub(super) knows_kinds: bool,
     pub(super) plan: &'a Plan<'a>,
     /// The records that could not be compared with those that become completed.
     pub(super) unlabelled: u64,
@@ -73,8 +77,15 @@ impl Report<'_> {
         let out = &mut BufWriter::new(out);
         self.print_inputs(out)?;
         let Sorted { completed, never_happened, left } = self.sorted();
+        if !never_happened.is_empty() {
+            writeln!(out, "\nnever happened: {}", never_happened.len())?;
+            self.print_kinds(out, &never_happened)?;
+        }
         for ((name, text), records) in &left {
             writeln!(out, "\nleft, {name}: {}\n  {text}", records.len())?;
+            if *name == explain(Why::NotCovered).0 {
+                self.print_kinds(out, records)?;
+            }
             let shown = if self.lists_all { records.len() } else { RECORDS_SHOWN };
             records
                 .iter()
@@ -144,6 +155,26 @@ impl Report<'_> {
         Ok(())
     }
 
+    /// Counts the records by method and path, the rarest first: those are the easiest to overlook.
+    fn print_kinds(&self, out: &mut dyn Write, records: &[&Record]) -> std::io::Result<()> {
+        let unnamed = match self.knows_kinds {
+            true => "method and path are not kept; see `keep_key`",
+            false => "of any method and path: this gateway is too old to tell them apart",
+        };
+        let mut counts = BTreeMap::<_, usize>::new();
+        records.iter().for_each(|record| *counts.entry(record.kind()).or_default() += 1);
+        let mut counts = Vec::from_iter(counts);
+        counts.sort_by_key(|(_, count)| *count);
+        let shown = if self.lists_all { counts.len() } else { KINDS_SHOWN };
+        for (kind, count) in counts.iter().take(shown) {
+            writeln!(out, "{count:>7}  {}", kind.as_deref().unwrap_or(unnamed))?;
+        }
+        if counts.len() > shown {
+            writeln!(out, "  … and {} more kinds; --all lists them", counts.len() - shown)?;
+        }
+        Ok(())
+    }
+
     fn sorted(&self) -> Sorted<'_> {
         let attempts = self.attempts.unwrap_or_default().iter();
         let verdicts: HashMap<&str, Verdict> =
@@ -186,6 +217,11 @@ fn explain(why: Why) -> (&'static str, &'static str) {
         Why::NotInFile => (
             "not-in-file",
             "If the file is complete, add: --others-never-happened --operation NAME --since TIME --until TIME",
+        ),
+        Why::NotCovered => (
+            "not-covered",
+            "The file is not known to cover these kinds of request, so they may have run. Export their keys \
+             too. If the file would have them, name each kind that it covers: --covers 'METHOD /path'",
         ),
         Why::ElsewhereInFile => (
             "elsewhere-in-file",
@@ -246,6 +282,7 @@ fn record_json(record: &Record) -> Value {
         "since": format_time(record.since),
         "fence": record.fence,
         "operation": record.operation,
+        "request": record.request,
         "key": record.key,
     })
 }

@@ -10,6 +10,7 @@ use proptest::sample::{Index, select};
 use serde_json::{Value, json};
 
 use super::check::Checks;
+use super::coverage::Coverage;
 use super::plan::{Action, Evidence, Plan};
 use super::reading::Search;
 use super::records::{Others, Progress, Range, Record};
@@ -114,6 +115,8 @@ impl Incident {
             key_digest: Some(key_digest(NAMESPACE, key)),
             forwarded: true,
             key: None,
+            request: None,
+            kind_digest: None,
         };
         let records: Vec<Record> = self.keys.iter().enumerate().map(record).collect();
         let unknown = &records[self.succeeded..];
@@ -131,6 +134,7 @@ impl Incident {
         let known = Some(&others.known);
         let search = Search { namespace: NAMESPACE, unsettled: &unsettled, known, column: None };
         let reading = search.read(ExportFile::open(text.as_bytes())?, checks)?;
+        let coverage = Coverage::default();
         let plan = Plan::of(&Evidence {
             unknown,
             same_key: &others.same_key,
@@ -139,6 +143,7 @@ impl Incident {
             operation: Some(OPERATION),
             is_single_operation: false,
             range: Some(&range),
+            coverage: &coverage,
         });
         checks.before_freeing(&reading.export, &unsettled, &others.controls)?;
         Ok(plan.records(Action::NeverHappened).map(|record| record.identity.clone()).collect())
