@@ -216,3 +216,22 @@ async fn answers_without_a_label_are_counted_and_erased_only_on_request() {
     assert!(!has_answer());
     shop.gateway.send(pay(BOB, "paid")).await.is_replay_of(&labelled);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_answers_of_a_removed_route_are_named_as_not_covered() {
+    let shop = Shop::start(StoreKind::Embedded, payments().scope_header("X-Account")).await;
+    shop.gateway.send(pay(ANA, "paid").header("X-Account", "7")).await.is_fresh(201);
+    let identity = the_record(&shop);
+    shop.gateway.send(pay(BOB, "paid").header("X-Account", "8")).await.is_fresh(201);
+    shop.gateway.send(request(REFUNDS, ANA, "refund")).await.is_fresh(201);
+    let refunds = Route::guarded("refund", REFUNDS).scope_header("Authorization");
+    shop.gateway.reload(Policy::with(&shop.upstream).route(refunds)).await;
+
+    assert_incomplete(
+        &erase(&shop, &["--scope", ANA]),
+        "Not covered: records of a route that was removed",
+    );
+    let one_operation = erase(&shop, &["--scope", ANA, "--operation", "refund"]);
+    assert_ends(&one_operation, "erased: 0 answers, 0 kept keys");
+    assert_ends(&erase(&shop, &["--like", &identity]), "erased: 1 answers, 0 kept keys");
+}

@@ -25,7 +25,7 @@ use oncegate_store::{Certainty, Error, ScanFilter};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use self::selection::{Selection, Whose};
+use self::selection::{NO_ROUTE, Selection, Whose};
 use super::rejection::{Rejection, failed, log_failure, read};
 use super::walk::{COMMANDS_AT_ONCE, OperationNames, Walk, with_labels};
 use crate::base::clock::{format_timestamp, now};
@@ -251,7 +251,7 @@ impl Counts {
     fn add(&mut self, target: &Target) {
         self.answers += u64::from(target.status.is_some());
         self.kept_keys += u64::from(has_kept_key(target.label.as_ref()));
-        let operation = target.operation.as_deref().unwrap_or("-");
+        let operation = target.operation.as_deref().unwrap_or(NO_ROUTE);
         *self.operations.entry(operation.to_owned()).or_default() += 1;
     }
 }

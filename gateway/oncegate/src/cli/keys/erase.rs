@@ -13,6 +13,9 @@ use super::progress::scan;
 use crate::cli::admin_client::AdminClient;
 use crate::cli::failure::Failure;
 
+/// Stands for the operations that no guarded route has.
+const NO_ROUTE: &str = "-";
+
 pub(super) const EXAMPLES: &str = "\
 Examples:
   oncegate keys erase --config policies/ --scope - < credential.txt
@@ -152,8 +155,18 @@ impl Erase {
                  It must be the whole value of the header, with a prefix such as `Bearer `."
             )?;
         }
-        if total.has_uncovered() {
-            let names: Vec<&str> = total.not_covered.iter().map(String::as_str).collect();
+        if total.not_covered.contains(NO_ROUTE) {
+            writeln!(
+                out,
+                "Not covered: records of a route that was removed, renamed or is no longer guarded. It may \
+                 have had another scope.\n  Put the route back, and run the command again. Or name one of the \
+                 caller's records there: --like IDENTITY\n  `oncegate keys list --state all` shows such \
+                 records with the operation `{NO_ROUTE}`."
+            )?;
+        }
+        let names: Vec<&str> =
+            total.not_covered.iter().map(String::as_str).filter(|name| *name != NO_ROUTE).collect();
+        if total.has_uncovered() && !names.is_empty() {
             writeln!(
                 out,
                 "Not covered: {}. There the scope is shared, takes other values, or may be narrowed \

@@ -11,13 +11,16 @@ use serde_json::Value;
 use crate::admin::keys::{parse_identity, peek};
 use crate::admin::rejection::{Rejection, failed};
 use crate::admin::walk::{COMMANDS_AT_ONCE, OperationNames};
-use crate::base::owner;
+use crate::base::owner::{self, OperationMark};
 use crate::exchange::gateway::Gateway;
 use crate::exchange::{DerivationSettings, callers_for_scope};
 use crate::fleet::resolution::is_unreadable;
 use crate::records::label::{self, Label};
 use crate::records::overload::ScopeDigest;
 use crate::rules::generation::Generation;
+
+/// Stands for the operations that no guarded route has. Their rule for the scope is not known any more.
+pub(super) const NO_ROUTE: &str = "-";
 
 /// As the request names them. Has no `Debug`, because a scope may be a credential.
 #[derive(Deserialize)]
@@ -57,6 +60,8 @@ pub(super) struct Coverage {
     operation: Option<String>,
     /// The operations in which the caller may have records that are not selected.
     not_covered: BTreeSet<String>,
+    /// The operation of the record that names the caller. That record shows the scope, also without a route.
+    like: Option<OperationMark>,
     /// How many records of these operations may have something to erase, and are not selected.
     not_covered_records: u64,
     /// Whether a record was selected, even one that is erased already.
@@ -80,19 +85,29 @@ impl Coverage {
                 continue;
             }
             let is_empty = matches!(record.state, State::Tombstone { .. } | State::Expired { .. });
-            let is_at_risk = !is_empty && name.is_some_and(|name| self.not_covered.contains(name));
+            let is_uncovered = match name {
+                Some(name) => self.not_covered.contains(name),
+                None => {
+                    matches!(selection, Selection::Callers(_))
+                        && self.like != Some(owner::prefix_of(&record.claim.owner))
+                }
+            };
+            let is_at_risk = !is_empty && is_uncovered;
             if is_at_risk || !self.is_found {
                 reads.push(async move {
                     let label = label::of(&gateway.store, identity, record).await;
-                    label.map(|label| (selection.admits(record, label.as_ref()), is_at_risk))
+                    label.map(|label| (selection.admits(record, label.as_ref()), is_at_risk, name))
                 });
             }
         }
         let reads = stream::iter(reads).buffered(COMMANDS_AT_ONCE);
-        let seen: Vec<(bool, bool)> = reads.try_collect().await.map_err(failed)?;
-        for (is_selected, is_at_risk) in seen {
+        let seen: Vec<_> = reads.try_collect().await.map_err(failed)?;
+        for (is_selected, is_at_risk, name) in seen {
             self.is_found |= is_selected;
-            self.not_covered_records += u64::from(is_at_risk && !is_selected);
+            if is_at_risk && !is_selected {
+                self.not_covered_records += 1;
+                self.not_covered.insert(name.unwrap_or(NO_ROUTE).to_owned());
+            }
         }
         Ok(())
     }
@@ -116,9 +131,15 @@ impl Selection {
             policy: &generation.policy,
             secret: generation.fingerprint_secret.as_deref(),
         };
+        let mut mark = None;
         let (selection, not_covered) = match whose {
             Whose::Scope(value) => by_scope(settings, value, operation)?,
-            Whose::Like(identity) => like(gateway, settings, identity, operation).await?,
+            Whose::Like(identity) => {
+                let identity = parse_identity(identity)?;
+                let record = peek(gateway, &identity).await?;
+                mark = Some(owner::prefix_of(&record.claim.owner));
+                like(gateway, settings, &identity, &record, operation).await?
+            }
             Whose::Record(identity) => {
                 let record = peek(gateway, &parse_identity(identity)?).await?;
                 if is_unreadable(&record) {
@@ -134,7 +155,13 @@ impl Selection {
         let operation = operation.map(str::to_owned);
         Ok((
             selection,
-            Coverage { operation, not_covered, not_covered_records: 0, is_found: false },
+            Coverage {
+                operation,
+                not_covered,
+                like: mark,
+                not_covered_records: 0,
+                is_found: false,
+            },
         ))
     }
 
@@ -207,12 +234,11 @@ fn may_narrow(policy: &PolicySet, plugins: &[String]) -> bool {
 async fn like(
     gateway: &Gateway,
     settings: DerivationSettings<'_>,
-    identity: &str,
+    identity: &Identity,
+    record: &Record,
     operation: Option<&str>,
 ) -> Result<(Selection, BTreeSet<String>), Rejection> {
-    let identity = parse_identity(identity)?;
-    let record = peek(gateway, &identity).await?;
-    let label = label::of(&gateway.store, &identity, &record).await.map_err(failed)?;
+    let label = label::of(&gateway.store, identity, record).await.map_err(failed)?;
     let Some(Label { caller, .. }) = label else {
         let rule =
             "must be a record with a label. One of an earlier release does not name its caller";
@@ -227,7 +253,7 @@ async fn like(
         return Err(Rejection::field("like", rule));
     }
     let policy = settings.policy;
-    let own = OperationNames::of(policy).name(&record);
+    let own = OperationNames::of(policy).name(record);
     let has_same_callers = |a: KeyRule<'_>, b: KeyRule<'_>| {
         let is_narrowed = may_narrow(policy, a.plugins) || may_narrow(policy, b.plugins);
         a.scope == b.scope && (a.plugins == b.plugins || !is_narrowed)
