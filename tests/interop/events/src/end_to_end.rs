@@ -18,7 +18,7 @@ use self::outcome::{CUSTOMERS, judge};
 use self::servers::Servers;
 pub use self::servers::Setup;
 use crate::process::EventsProcess;
-use crate::shop::{CHARGES, Shop};
+use crate::shop::{CHARGES, Shop, charge_for_other_client};
 
 /// One event in so many is produced twice.
 const TWICE_ONE_IN: usize = 20;
@@ -92,6 +92,9 @@ pub async fn play_on(
             cast.kill_one(&mut chance).await;
             killed += 1;
         }
+    }
+    for gateway in cast.gateways.iter().flatten() {
+        charge_for_other_client(gateway).await;
     }
     cast.until_charged(orders).await;
     let outcome = Outcome { kills: killed, ..judge(&cast.shop, orders) };

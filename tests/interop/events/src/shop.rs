@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use oncegate_test_support::upstream::{End, Execution};
-use oncegate_test_support::{Policy, Reply, Route, Upstream};
+use oncegate_test_support::{Gateway, Policy, Reply, Request, Route, Upstream};
 use tokio_postgres::Client;
 
 use crate::postgres::Postgres;
@@ -13,6 +13,8 @@ use crate::process::EventsProcess;
 
 /// The guarded route.
 pub const CHARGES: &str = "/v1/charges";
+/// The key of a charge that comes from no event, and is not counted.
+const OTHER_CLIENT: &str = "other-client";
 
 /// A payments service that knows which key it has charged, so that a probe can ask.
 pub struct Shop {
@@ -32,6 +34,9 @@ impl Shop {
         let loses_answer = Arc::new(AtomicBool::new(false));
         let loses = Arc::clone(&loses_answer);
         payments.always(move |execution| {
+            if is_of_other_client(execution) {
+                return Reply::status(200);
+            }
             let mut charged = known.lock().expect("no test panics with the lock");
             if execution.method == "GET" {
                 let key = execution.path().rsplit('/').next().unwrap_or_default();
@@ -72,8 +77,20 @@ impl Shop {
     /// The charges, without the questions of probes.
     pub fn charges(&self) -> Vec<Execution> {
         let executions = self.payments.executions().into_iter();
-        executions.filter(|execution| execution.method == "POST").collect()
+        executions
+            .filter(|execution| execution.method == "POST" && !is_of_other_client(execution))
+            .collect()
     }
+}
+
+/// Shows a gateway a success. After a restart, its probes free no key without one.
+pub(crate) async fn charge_for_other_client(gateway: &Gateway) {
+    let answer = gateway.send(Request::post(CHARGES).key(OTHER_CLIENT).json("{}")).await;
+    assert_eq!(answer.status, 200, "{answer:?}");
+}
+
+fn is_of_other_client(execution: &Execution) -> bool {
+    execution.key().unwrap_or(execution.path()).contains(OTHER_CLIENT)
 }
 
 /// A configuration with one relay, `orders`, and more lines for it.
