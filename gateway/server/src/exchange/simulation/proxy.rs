@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use super::{Fixture, World, below, chance, lock, up_to};
 
 /// The keys of the route `probed`.
-pub(super) const KEYS: Range<usize> = 100..106;
+pub(super) const KEYS: Range<usize> = 100..104;
 const ATTEMPTS_MAX: usize = 12;
 /// The longest round of a probe. Two outages do not end within it: a proxy that could fail for just the right
 /// questions would deceive any probe.
@@ -61,8 +61,13 @@ pub(super) async fn simulate(fixture: &Fixture, world: &Arc<World>) -> Result<()
                 nodes[name].alive.store(false, Ordering::Relaxed);
                 nodes[name] = fixture.node(world, name);
             }
+            let has_run = !world.executions(key).is_empty();
             let (outcome, _) = fixture.attempt(&nodes[name].gateway, key).await;
             world.log(format_args!("client: key {key}: {outcome}"));
+            // The proxy may have answered this attempt, so the ledger need not show it.
+            if has_run && outcome == "fresh" {
+                return Err(format!("key {key} was freed although it had run"));
+            }
             if outcome == "unknown" {
                 unknown.insert(key);
             } else if ["fresh", "replayed", "tombstone"].contains(&outcome.as_str()) {
