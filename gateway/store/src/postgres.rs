@@ -32,7 +32,7 @@ mod sweep;
 mod table;
 mod watchers;
 
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -105,6 +105,7 @@ impl PostgresStore {
             database,
             requirements: Requirements { allow_volatile, durable },
             creates_table: config.creates_table,
+            has_seen_table: AtomicBool::new(false),
             pool: Arc::clone(&pool),
             clock: Arc::clone(&clock),
             links: AtomicU64::new(0),

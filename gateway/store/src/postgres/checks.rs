@@ -31,7 +31,8 @@ SELECT current_setting('server_version_num')::int, pg_is_in_recovery(),
     AND has_table_privilege(t, 'UPDATE') AND has_table_privilege(t, 'DELETE')
     AND has_function_privilege(f, 'EXECUTE'), false),
   f IS NOT NULL, quote_ident(current_user), extract(epoch FROM pg_postmaster_start_time())::text,
-  (extract(epoch FROM clock_timestamp()) * 1000000)::bigint
+  (extract(epoch FROM clock_timestamp()) * 1000000)::bigint,
+  EXISTS (SELECT FROM pg_index WHERE indrelid = t AND indisunique AND indisvalid)
 FROM (SELECT to_regclass('oncegate_store')::oid AS t, to_regproc('oncegate_write_1')::oid AS f) o";
 
 /// What the operator accepts or declares.
@@ -58,6 +59,8 @@ pub(super) struct Facts {
     pub(super) waits_for_standby: bool,
     /// `None` without the table.
     is_table_logged: Option<bool>,
+    /// A restore adds it after the rows.
+    has_primary_key: bool,
     has_privileges: bool,
     has_function: bool,
     /// Quoted for SQL.
@@ -91,6 +94,7 @@ impl Facts {
             user: column(row, 13)?,
             started: column(row, 14)?,
             clock: column(row, 15)?,
+            has_primary_key: column(row, 16)?,
         })
     }
 
@@ -118,6 +122,11 @@ impl Facts {
                 "PostgreSQL is a standby; reservations go to the primary, so name it in the URL"
                     .into(),
             );
+        }
+        if self.has_table() && !self.has_primary_key {
+            return Err("the table oncegate_store has no primary key: its restore is still running, or has \
+                        failed and must be repeated"
+                .into());
         }
         if self.has_table() && !self.has_function {
             return Err(

@@ -4,7 +4,7 @@
 //! from one whose writes wait. A primary that was cut off from its standby looks healthy, except that its
 //! commits wait. The monitor then searches again, and prefers the server that was promoted last.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -27,6 +27,8 @@ pub(super) struct Monitor {
     pub(super) database: Database,
     pub(super) requirements: Requirements,
     pub(super) creates_table: bool,
+    /// From then on, a missing table is not created: a restore of it would fail.
+    pub(super) has_seen_table: AtomicBool,
     pub(super) pool: Arc<Pool>,
     pub(super) clock: Arc<DatabaseClock>,
     /// How many links have been in use.
@@ -125,6 +127,7 @@ impl Monitor {
         let (link, mut reported) = (self.pool.new_link(), None);
         loop {
             let facts = self.inspect(&mut current).await?;
+            self.has_seen_table.store(true, Ordering::Relaxed);
             let mut warnings = facts.check(self.requirements)?;
             link.set_waits_for_standby(facts.waits_for_standby);
             warnings.extend(self.fill(&link, &current).await?);
@@ -169,6 +172,12 @@ impl Monitor {
             return Ok(facts);
         }
         facts.check(self.requirements)?;
+        if self.has_seen_table.load(Ordering::Relaxed) {
+            return Err("the table oncegate_store is gone. Restore it as docs/operations/postgres.md says, and \
+                        the gateway goes on. Do not start a gateway before that: it would create an empty \
+                        table, and retries would run again"
+                .to_owned());
+        }
         if !self.creates_table {
             return Err("PostgreSQL has no table oncegate_store in this database".to_owned());
         }

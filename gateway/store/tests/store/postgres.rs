@@ -5,6 +5,7 @@ mod format;
 mod limits;
 mod logins;
 mod needs_mount;
+mod table;
 mod traps;
 mod work;
 

@@ -82,7 +82,7 @@ async fn the_store_leaves_a_primary_whose_standby_was_promoted() {
 }
 
 #[tokio::test]
-async fn heartbeats_show_a_database_that_went_back_or_lost_its_table() {
+async fn heartbeats_show_a_database_that_went_back_or_was_emptied() {
     let server = Postgres::with_settings(&[]);
     let store = open(config(&server)).await;
     assert_eq!(store.sign("gateway", 1).await.expect("signed"), [Heartbeat::Nothing]);
@@ -90,9 +90,8 @@ async fn heartbeats_show_a_database_that_went_back_or_lost_its_table() {
     store.sign("gateway", 2).await.expect("signed");
     server.sql("TRUNCATE oncegate_store; INSERT INTO oncegate_store TABLE backup");
     assert_eq!(store.sign("gateway", 3).await.expect("signed"), [Heartbeat::Number(1)]);
-    server.sql("DROP TABLE oncegate_store");
-    let found = until("a new table", async || store.sign("gateway", 4).await.ok()).await;
-    assert_eq!(found, [Heartbeat::Nothing]);
+    server.sql("TRUNCATE oncegate_store");
+    assert_eq!(store.sign("gateway", 4).await.expect("signed"), [Heartbeat::Nothing]);
 }
 
 #[tokio::test]

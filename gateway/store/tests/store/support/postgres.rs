@@ -12,6 +12,7 @@ use oncegate_store::{Clock, Store};
 use oncegate_test_support::postgres::Postgres;
 use oncegate_test_support::wait::until;
 
+use super::calls::{finish, id, proceed};
 use super::{NAMESPACE, TIMEOUT};
 
 pub(crate) struct OnPostgres {
@@ -102,4 +103,14 @@ pub(crate) async fn until_warned(store: &PostgresStore, text: &str) {
     let has_it =
         async || store.health().warnings.iter().any(|one| one.contains(text)).then_some(());
     until(text, has_it).await;
+}
+
+pub(crate) async fn until_refused(store: &PostgresStore, text: &str) {
+    until(text, async || store.health().problem.filter(|why| why.contains(text))).await;
+}
+
+/// Finishes a key with the answer `paid`.
+pub(crate) async fn pay(store: &PostgresStore, key: u64) {
+    let claim = proceed(store, &id(key), 1).await;
+    store.finish(&id(key), finish(claim, b"paid")).await.expect("stored");
 }
