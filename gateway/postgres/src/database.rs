@@ -86,6 +86,19 @@ impl Database {
         (Self { connection, timeout, section, password_file, verification }, broken)
     }
 
+    /// A warning if a CA is named that checks nothing.
+    pub fn unused_ca_warning(&self) -> Option<String> {
+        let ConnectionString { tls, servers, .. } = &self.connection;
+        let allows_plain_text =
+            [TlsMode::Disable, TlsMode::Allow, TlsMode::Prefer].contains(&tls.mode);
+        let uses_network = servers.iter().any(|server| !server.host.starts_with('/'));
+        let section = self.section;
+        (tls.ca_file.is_some() && allows_plain_text && uses_network).then(|| format!(
+            "`{section}.ca_file` or `sslrootcert` has no effect: any certificate of PostgreSQL is accepted, and \
+             so is plain text; put `sslmode=verify-full` into `{section}.url`"
+        ))
+    }
+
     /// What is checked of the server's certificate.
     pub fn verification(&self) -> Verification {
         self.verification

@@ -18,6 +18,7 @@ use oncegate_http::listener::{self, Limits, Server, Tls, sockets};
 use oncegate_policy::internal::store_address;
 use oncegate_policy::settings::Drain;
 use oncegate_policy::{AccessLogFormat, LoadedConfig, Settings};
+use oncegate_store::internal::TableCreation;
 use sd_notify::NotifyState;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
@@ -83,8 +84,13 @@ impl App {
             watched.watcher.watch(files).context("the policy's files cannot be watched")?;
         }
         let generation = signals.interrupt(Generation::first(&host, loaded)).await??;
-        let OpenStore { store, embedded, credential_files, is_new } =
-            signals.interrupt(open_store((&settings.store, &address), true, &cores)).await??;
+        let OpenStore { store, embedded, credential_files, is_new } = signals
+            .interrupt(open_store(
+                (&settings.store, &address),
+                TableCreation::UnlessElsewhere,
+                &cores,
+            ))
+            .await??;
         let token = admin_token(&settings, &credential_files)?;
         let (store, switch) = sealed(store, &settings.sealing, settings.store.compress)?;
         let mut gateway = Gateway::new(store, generation, &settings);

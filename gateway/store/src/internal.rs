@@ -3,7 +3,7 @@
 //! The macros write those methods of a store or a wrapper that differ only in their signature.
 
 pub use crate::metadata::MemoKind;
-pub use crate::postgres::{PostgresConfig, PostgresStore};
+pub use crate::postgres::{PostgresConfig, PostgresStore, TableCreation};
 pub use crate::{__event_methods as event_methods, __forward as forward, __signature as signature};
 
 /// Implements the named methods of `Store` by calling the same method of another store:

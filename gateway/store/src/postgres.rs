@@ -22,17 +22,20 @@ mod batch;
 mod checks;
 mod clock;
 mod connection;
+mod discovery;
 mod listing;
 mod monitor;
 mod pool;
 mod records;
 mod row;
+mod schema;
+mod stalls;
 mod statements;
 mod sweep;
 mod table;
 mod watchers;
 
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -47,6 +50,8 @@ use self::connection::Access;
 use self::monitor::Monitor;
 use self::pool::Pool;
 use self::row::{Address, Content, Kind, Row};
+pub use self::schema::TableCreation;
+use self::schema::{MissingSql, Schema, in_one_line};
 use self::statements::Statements;
 use self::table::{NO_DEADLINE, Table};
 use self::watchers::Watchers;
@@ -74,10 +79,10 @@ pub struct PostgresConfig {
     pub namespace: String,
     /// Accept a server that loses commits in a crash.
     pub allow_volatile: bool,
-    /// The service is declared to keep every commit in a failover.
+    /// The service is declared to keep every commit in a crash or a failover.
     pub durable: bool,
     /// Whether a missing table is created.
-    pub creates_table: bool,
+    pub creation: TableCreation,
     /// A manual clock replaces the database's, in tests.
     pub clock: Clock,
 }
@@ -101,15 +106,24 @@ impl PostgresStore {
         let pool = Arc::new(Pool::new(database.timeout));
         let clock = Arc::new(DatabaseClock::new(config.clock));
         database.timeout = database.timeout.max(LOGIN_TIMEOUT_MIN);
+        // A URL that names its schema asks for a table there.
+        let names_schema = database
+            .connection
+            .driver
+            .get_options()
+            .is_some_and(|options| options.contains("search_path"));
+        let creation = match config.creation == TableCreation::UnlessElsewhere && names_schema {
+            true => TableCreation::Always,
+            false => config.creation,
+        };
+        let schema = Schema::new(namespace.clone(), creation, database.timeout);
         let monitor = Arc::new(Monitor {
             database,
             requirements: Requirements { allow_volatile, durable },
-            creates_table: config.creates_table,
-            has_seen_table: AtomicBool::new(false),
+            schema,
             pool: Arc::clone(&pool),
             clock: Arc::clone(&clock),
             links: AtomicU64::new(0),
-            sql_to_run: Mutex::default(),
         });
         let next_version = AtomicI64::new(first_version.cast_signed());
         let statements = Arc::new(Statements { namespace, pool, clock, next_version });
@@ -124,7 +138,10 @@ impl PostgresStore {
 
     /// The SQL that an administrator must run, if the table is missing and this user may not create it.
     pub fn sql_to_run(&self) -> Option<String> {
-        self.monitor.sql_to_run.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        match self.monitor.schema.missing_sql()? {
+            MissingSql::Table(sql) => Some(sql),
+            MissingSql::Function(_) => None,
+        }
     }
 
     /// Deletes expired rows now, which otherwise happens every few seconds. Returns how many were due.
@@ -338,7 +355,16 @@ impl Store for PostgresStore {
     }
 
     fn health(&self) -> Health {
-        self.monitor.pool.health()
+        let mut health = self.monitor.pool.health();
+        if !health.ready
+            && let Some(MissingSql::Table(sql) | MissingSql::Function(sql)) =
+                self.monitor.schema.missing_sql()
+        {
+            health
+                .warnings
+                .push(format!("let the owner of the database run: {}", in_one_line(&sql)));
+        }
+        health
     }
 
     fn close<'a>(&'a self) -> BoxFuture<'a, ()> {

@@ -299,7 +299,7 @@ table! {
         /// Start although the Redis writes nothing to its disk, or PostgreSQL confirms a commit before it is there.
         "allow_volatile" => allow_volatile: bool { default false; },
         /// Declares that this managed service keeps every acknowledged write: a Redis without an append-only file,
-        /// or a PostgreSQL without a synchronous standby. The gateway cannot check that.
+        /// or a PostgreSQL without `fsync` or a synchronous standby. The gateway cannot check that.
         "durable" => durable: bool {
             default false;
             see "[Managed services](../operations/redis.md#managed-services)";

@@ -3,21 +3,21 @@
 use anyhow::{Context as _, bail};
 use oncegate_policy::internal::{PostgresAddress, postgres_database};
 use oncegate_policy::settings;
-use oncegate_store::internal::{PostgresConfig, PostgresStore};
+use oncegate_store::internal::{PostgresConfig, PostgresStore, TableCreation};
 use oncegate_store::{Clock, Store as _};
 
 /// Fails if the table is missing and this user may not create it. The error then has the SQL for it.
 pub(super) async fn open(
     address: &PostgresAddress,
     store: &settings::Store,
-    creates_table: bool,
+    creation: TableCreation,
 ) -> anyhow::Result<PostgresStore> {
     let config = PostgresConfig {
         database: postgres_database(address, store),
         namespace: store.namespace.clone(),
         allow_volatile: store.allow_volatile,
         durable: store.durable,
-        creates_table,
+        creation,
         clock: Clock::wall(),
     };
     let postgres = PostgresStore::open(config).await.context("store.url")?;

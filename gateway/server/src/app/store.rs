@@ -8,6 +8,7 @@ use oncegate_config::bounded::{self, DOCUMENT_BYTES_MAX};
 use oncegate_config::secret::read_secret_file;
 use oncegate_policy::internal::{StoreAddress, released_store_address, store_address};
 use oncegate_policy::{Sealing, Secret, Settings, settings};
+use oncegate_store::internal::TableCreation;
 use oncegate_store::{
     EmbeddedOptions, EmbeddedStore, Health, Keyring, KeyringError, RawStore, RedisConfig,
     RedisOptions, RedisStore, SealedOptions, SealedStore, SealingKey, SealingSwitch, Store,
@@ -40,10 +41,10 @@ pub(super) struct OpenStore {
     pub(super) is_new: bool,
 }
 
-/// Opens the configured store. A PostgreSQL gets its table only with `creates`.
+/// Opens the configured store.
 pub(super) async fn open_store(
     (store, address): (&settings::Store, &StoreAddress),
-    creates: bool,
+    creation: TableCreation,
     cores: &[Handle],
 ) -> anyhow::Result<OpenStore> {
     let credential_files = CredentialFiles::default();
@@ -62,7 +63,7 @@ pub(super) async fn open_store(
             Ok(OpenStore { embedded: Some(store.clone()), store, credential_files, is_new })
         }
         StoreAddress::Postgres(address) => {
-            let store = Arc::new(postgres::open(address, store, creates).await?);
+            let store = Arc::new(postgres::open(address, store, creation).await?);
             report(&store.health());
             Ok(OpenStore { store, embedded: None, credential_files, is_new: false })
         }
@@ -142,7 +143,8 @@ pub async fn open_any_side(
     address: &StoreAddress,
     creates: bool,
 ) -> anyhow::Result<moving::Side> {
-    let OpenStore { store, embedded, .. } = open_store((settings, address), creates, &[]).await?;
+    let creation = if creates { TableCreation::Always } else { TableCreation::Never };
+    let OpenStore { store, embedded, .. } = open_store((settings, address), creation, &[]).await?;
     let (place, namespace) = (address.place(), settings.namespace.clone());
     let metered = MeteredStore::new(store.clone(), &Metrics::new());
     Ok(moving::Side { store, metered, place, namespace, is_shared: embedded.is_none() })
@@ -155,7 +157,8 @@ pub async fn review_start(
     settings: &Settings,
 ) -> anyhow::Result<Option<Review>> {
     let address = store_address(&settings.store, &after.policy);
-    let opened = open_store((&settings.store, &address), true, &[]).await?;
+    let opened =
+        open_store((&settings.store, &address), TableCreation::UnlessElsewhere, &[]).await?;
     let store = MeteredStore::new(opened.store, &Metrics::new());
     let health = store.health();
     anyhow::ensure!(health.ready, "it is not ready: {}", health.problem.unwrap_or_default());

@@ -5,17 +5,15 @@
 
 use std::time::Duration;
 
-use super::connection::{Access, Connection, Failure, column, unexpected};
+use super::connection::{Connection, Failure, column, unexpected};
 use super::pool::WAITS_FOR_STANDBY;
 
 /// As `server_version_num`.
 const VERSION_MIN: i32 = 140_000;
 
-/// Creates the table and its function.
-pub(super) const SCHEMA: &str = include_str!("schema.sql");
-
-/// A commit of ours that has waited for a second shows a missing standby. A reader of logical changes is no
-/// standby.
+/// A commit of ours that has waited for a second shows a missing standby, if the user may see it; otherwise
+/// [`super::stalls`] does. A reader of logical changes is no standby. `anon` and `authenticated` are the roles
+/// of Supabase's Data API.
 const FACTS: &str = "
 SELECT current_setting('server_version_num')::int, pg_is_in_recovery(),
   current_setting('transaction_read_only')::bool, current_setting('fsync')::bool,
@@ -32,7 +30,15 @@ SELECT current_setting('server_version_num')::int, pg_is_in_recovery(),
     AND has_function_privilege(f, 'EXECUTE'), false),
   f IS NOT NULL, quote_ident(current_user), extract(epoch FROM pg_postmaster_start_time())::text,
   (extract(epoch FROM clock_timestamp()) * 1000000)::bigint,
-  EXISTS (SELECT FROM pg_index WHERE indrelid = t AND indisunique AND indisvalid)
+  EXISTS (SELECT FROM pg_index WHERE indrelid = t AND indisunique AND indisvalid),
+  (SELECT relnamespace::regnamespace::text FROM pg_class WHERE oid = t),
+  f IS NULL AND EXISTS (SELECT FROM pg_proc WHERE proname ~ '^oncegate_write_[0-9]+$'
+    AND proname <> 'oncegate_write_1' AND pg_function_is_visible(oid)),
+  strpos(current_setting('synchronous_standby_names'), '*') > 0
+    AND EXISTS (SELECT FROM pg_replication_slots WHERE active AND slot_type = 'logical'),
+  (SELECT string_agg(rolname, ', ' ORDER BY rolname) FROM pg_roles r, pg_class c
+    WHERE c.oid = t AND NOT relrowsecurity AND rolname IN ('anon', 'authenticated')
+      AND has_table_privilege(r.oid, t, 'SELECT, INSERT, UPDATE, DELETE'))
 FROM (SELECT to_regclass('oncegate_store')::oid AS t, to_regproc('oncegate_write_1')::oid AS f) o";
 
 /// What the operator accepts or declares.
@@ -40,8 +46,17 @@ FROM (SELECT to_regclass('oncegate_store')::oid AS t, to_regproc('oncegate_write
 pub(super) struct Requirements {
     /// The server may lose commits in a crash.
     pub(super) allow_volatile: bool,
-    /// The service keeps every commit in a failover, by other means than a synchronous standby.
+    /// The service keeps every commit in a crash or a failover, by other means than `fsync` and a standby.
     pub(super) durable: bool,
+}
+
+/// What a session takes from the defaults of its role and database when it logs in. It misses later changes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Session {
+    /// Where its `search_path` finds the table. Quoted for SQL.
+    pub(super) schema: Option<String>,
+    pub(super) is_read_only: bool,
+    pub(super) synchronous_commit: String,
 }
 
 /// What a server says about itself.
@@ -49,20 +64,23 @@ pub(super) struct Requirements {
 pub(super) struct Facts {
     version: i32,
     pub(super) is_standby: bool,
-    pub(super) is_read_only: bool,
+    pub(super) session: Session,
     has_fsync: bool,
     has_full_page_writes: bool,
     has_autovacuum: bool,
-    synchronous_commit: String,
     names_standbys: bool,
     has_standbys: bool,
+    subscriber_may_confirm: bool,
     pub(super) waits_for_standby: bool,
     /// `None` without the table.
     is_table_logged: Option<bool>,
     /// A restore adds it after the rows.
     has_primary_key: bool,
     has_privileges: bool,
-    has_function: bool,
+    pub(super) has_function: bool,
+    pub(super) has_later_function: bool,
+    /// The roles of a public API that may use the table.
+    public_roles: Option<String>,
     /// Quoted for SQL.
     user: String,
     /// Tells two servers behind one address apart.
@@ -75,16 +93,19 @@ impl Facts {
         connection: &mut Connection,
         limit: Duration,
     ) -> Result<Self, Failure> {
-        let rows = connection.run(Access::Read, limit, FACTS, &[]).await?;
+        let rows = connection.read(limit, FACTS, &[]).await?;
         let row = rows.first().ok_or_else(|| unexpected("no settings"))?;
         Ok(Self {
             version: column(row, 0)?,
             is_standby: column(row, 1)?,
-            is_read_only: column(row, 2)?,
+            session: Session {
+                schema: column(row, 17)?,
+                is_read_only: column(row, 2)?,
+                synchronous_commit: column(row, 6)?,
+            },
             has_fsync: column(row, 3)?,
             has_full_page_writes: column(row, 4)?,
             has_autovacuum: column(row, 5)?,
-            synchronous_commit: column(row, 6)?,
             names_standbys: column(row, 7)?,
             has_standbys: column(row, 8)?,
             waits_for_standby: column(row, 9)?,
@@ -95,6 +116,9 @@ impl Facts {
             started: column(row, 14)?,
             clock: column(row, 15)?,
             has_primary_key: column(row, 16)?,
+            has_later_function: column(row, 18)?,
+            subscriber_may_confirm: column(row, 19)?,
+            public_roles: column(row, 20)?,
         })
     }
 
@@ -105,14 +129,16 @@ impl Facts {
     /// Gives this user what the store needs.
     pub(super) fn grants(&self) -> String {
         let user = &self.user;
+        let schema =
+            self.session.schema.as_ref().map(|schema| format!("{schema}.")).unwrap_or_default();
         format!(
-            "GRANT SELECT, INSERT, UPDATE, DELETE ON oncegate_store TO {user};\n\
-             GRANT EXECUTE ON FUNCTION oncegate_write_1 TO {user};\n"
+            "GRANT SELECT, INSERT, UPDATE, DELETE ON {schema}oncegate_store TO {user};\n\
+             GRANT EXECUTE ON FUNCTION {schema}oncegate_write_1 TO {user};\n"
         )
     }
 
-    /// Returns warnings for the operator, or the reason why the server cannot be used. The table may be missing.
-    pub(super) fn check(&self, requirements: Requirements) -> Result<Vec<String>, String> {
+    /// Returns the reason why the server cannot be used. The table and its function may be missing.
+    pub(super) fn check(&self, requirements: Requirements) -> Result<(), String> {
         if self.version < VERSION_MIN {
             let [found, needed] = [self.version, VERSION_MIN].map(|version| version / 10_000);
             return Err(format!("PostgreSQL has version {found}; {needed} or later is needed"));
@@ -128,28 +154,23 @@ impl Facts {
                         failed and must be repeated"
                 .into());
         }
-        if self.has_table() && !self.has_function {
-            return Err(
-                "PostgreSQL has the table oncegate_store without the function oncegate_write_1: a \
-                        later release has changed its format, or the function was dropped"
-                    .into(),
-            );
-        }
-        if self.has_table() && !self.has_privileges {
+        if self.has_table() && self.has_function && !self.has_privileges {
             let grants = self.grants().trim_end().replace('\n', " ");
             return Err(format!("the user lacks privileges; let the table's owner run: {grants}"));
         }
-        let mut warnings = Vec::new();
-        if let Some((cause, remedy)) = self.loses_commits() {
-            let danger = format!(
-                "PostgreSQL has {cause}: in a crash it forgets reservations that it has confirmed, and their \
-                 operations can run twice; {remedy}"
-            );
-            if !requirements.allow_volatile {
-                return Err(format!("{danger} (or store.allow_volatile, to accept it)"));
-            }
-            warnings.push(danger);
+        match self.loses_commits(requirements).filter(|_| !requirements.allow_volatile) {
+            Some(danger) => Err(format!("{danger} (or store.allow_volatile, to accept it)")),
+            None => Ok(()),
         }
+    }
+
+    /// For the operator. `was_synchronous` is whether commits have waited for a standby before.
+    pub(super) fn warnings(
+        &self,
+        requirements: Requirements,
+        was_synchronous: bool,
+    ) -> Vec<String> {
+        let mut warnings = Vec::from_iter(self.loses_commits(requirements));
         let mut warn =
             |applies: bool, text: &str| warnings.extend(applies.then(|| text.to_owned()));
         warn(
@@ -158,9 +179,22 @@ impl Facts {
              operations can run twice; set synchronous_standby_names and synchronous_commit = on (or \
              store.durable, if a failover never goes to these standbys)",
         );
+        warn(
+            was_synchronous
+                && !self.is_synchronous()
+                && !self.has_standbys
+                && !requirements.durable,
+            "PostgreSQL no longer waits for a synchronous standby: if the primary is lost now, the latest \
+             operations can run twice; bring the standby back (with Patroni, also set synchronous_mode_strict)",
+        );
+        warn(
+            self.is_synchronous() && self.subscriber_may_confirm && !requirements.durable,
+            "PostgreSQL has * in synchronous_standby_names, so a logical subscriber can confirm commits that no \
+             standby has: after a failover their operations can run twice; name the standbys",
+        );
         warn(self.waits_for_standby, WAITS_FOR_STANDBY);
         warn(
-            self.is_read_only,
+            self.session.is_read_only,
             "PostgreSQL is read-only (default_transaction_read_only): only finished requests are answered",
         );
         warn(
@@ -172,13 +206,18 @@ impl Facts {
             !self.has_autovacuum,
             "PostgreSQL has autovacuum = off: the table grows without a limit",
         );
-        Ok(warnings)
+        warnings.extend(self.public_roles.iter().map(|roles| format!(
+            "the table oncegate_store is open to {roles}: clients of a data API such as Supabase's can read \
+             answers or delete records; run REVOKE ALL ON oncegate_store FROM PUBLIC, {roles}"
+        )));
+        warnings
     }
 
     /// What a confirmed write survives, for the log.
     pub(super) fn durability(&self, requirements: Requirements) -> &'static str {
-        match self.synchronous_commit.as_str() {
-            _ if self.loses_commits().is_some() => "a crash can lose commits",
+        match self.session.synchronous_commit.as_str() {
+            _ if self.loses_commits(requirements).is_some() => "a crash can lose commits",
+            _ if !self.has_fsync => "commits are declared to survive a crash (store.durable)",
             "remote_write" if self.is_synchronous() => {
                 "commits are on the primary's disk and in the memory of a synchronous standby"
             }
@@ -192,33 +231,30 @@ impl Facts {
         }
     }
 
-    fn is_synchronous(&self) -> bool {
-        let waits =
-            ["on", "remote_write", "remote_apply"].contains(&self.synchronous_commit.as_str());
+    pub(super) fn is_synchronous(&self) -> bool {
+        let waits = ["on", "remote_write", "remote_apply"]
+            .contains(&self.session.synchronous_commit.as_str());
         self.names_standbys && waits
     }
 
-    /// The setting that loses commits, and its remedy.
-    fn loses_commits(&self) -> Option<(&'static str, &'static str)> {
-        if self.is_table_logged == Some(false) {
-            Some(("an unlogged table", "run ALTER TABLE oncegate_store SET LOGGED"))
-        } else if !self.has_fsync {
-            Some(("fsync = off", "set fsync = on"))
-        } else if self.synchronous_commit == "off" {
-            Some((
-                "synchronous_commit = off",
-                "set synchronous_commit = on, at least for this user",
-            ))
+    /// Names the setting that loses commits, and its remedy. A durable service can do without `fsync`, but it
+    /// cannot keep what is not yet in the log, or never will be.
+    fn loses_commits(&self, requirements: Requirements) -> Option<String> {
+        let (cause, remedy) = if self.is_table_logged == Some(false) {
+            ("an unlogged table", "run ALTER TABLE oncegate_store SET LOGGED")
+        } else if !self.has_fsync && !requirements.durable {
+            (
+                "fsync = off",
+                "set fsync = on, or store.durable for a service that keeps commits by other means",
+            )
+        } else if self.session.synchronous_commit == "off" {
+            ("synchronous_commit = off", "set synchronous_commit = on, at least for this user")
         } else {
-            None
-        }
+            return None;
+        };
+        Some(format!(
+            "PostgreSQL has {cause}: in a crash it forgets reservations that it has confirmed, and their \
+             operations can run twice; {remedy}"
+        ))
     }
-}
-
-/// The number that rises with each promotion of a standby. 0 if the server does not tell it.
-pub(super) async fn timeline(connection: &mut Connection, limit: Duration) -> u32 {
-    let sql = "SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)";
-    let rows = connection.run(Access::Read, limit, sql, &[]).await.unwrap_or_default();
-    let digits = rows.first().and_then(|row| column::<&str>(row, 0).ok());
-    digits.and_then(|digits| u32::from_str_radix(digits, 16).ok()).unwrap_or(0)
 }

@@ -9,7 +9,9 @@
 
 use std::time::Duration;
 
+use futures::future::join;
 use oncegate_postgres::internal::{Database, Opened, Server, describe, open};
+use tokio::time::timeout;
 use tokio_postgres::Row;
 use tokio_postgres::error::Severity;
 use tokio_postgres::types::{FromSql, ToSql, Type};
@@ -92,7 +94,7 @@ pub(super) struct Connection {
 
 impl Connection {
     pub(super) async fn open(database: &Database, server: &Server) -> Result<Self, Failure> {
-        match open(database, server).await {
+        match within(database.timeout, open(database, server)).await? {
             Ok(opened) => Ok(Self { opened, is_busy: false }),
             Err(error) => Err(Failure::unavailable(format!("{error:#}"))),
         }
@@ -102,15 +104,30 @@ impl Connection {
         !self.is_busy && !self.opened.client.is_closed()
     }
 
-    /// Runs one statement in its own transaction. The server gives up after `limit`, except during the commit.
-    pub(super) async fn run(
+    /// Runs a statement that changes nothing, and waits at most `limit`.
+    pub(super) async fn read(
         &mut self,
-        access: Access,
         limit: Duration,
         sql: &str,
         parameters: &[Parameter<'_>],
     ) -> Result<Vec<Row>, Failure> {
-        let (client, begin) = (&self.opened.client, begin(limit));
+        within(limit, self.run(Access::Read, limit, None, sql, parameters)).await?
+    }
+
+    /// Runs one statement in its own transaction. The server gives up after `limit`, except during the commit.
+    /// `synchronous_commit` replaces that of the session.
+    pub(super) async fn run(
+        &mut self,
+        access: Access,
+        limit: Duration,
+        synchronous_commit: Option<&str>,
+        sql: &str,
+        parameters: &[Parameter<'_>],
+    ) -> Result<Vec<Row>, Failure> {
+        let (client, mut begin) = (&self.opened.client, begin(limit));
+        if let Some(level) = synchronous_commit {
+            begin.extend(["; SET LOCAL synchronous_commit = '", level, "'"]);
+        }
         self.opened.warning.take();
         self.is_busy = true;
         // The driver sends a request when it is first polled, and this macro polls in order. After an error,
@@ -122,8 +139,11 @@ impl Connection {
         );
         self.is_busy = committed.is_err();
         let doubt = access.without_reply();
-        let rows = begun.and(rows).map_err(|error| Failure::of(error, doubt))?;
-        committed.map_err(|error| Failure { certainty: doubt, ..Failure::of(error, doubt) })?;
+        let in_doubt = |error| Failure { certainty: doubt, ..Failure::of(error, doubt) };
+        // After a failed `BEGIN`, the statement is a transaction of its own, and commits.
+        begun.map_err(in_doubt)?;
+        let rows = rows.map_err(|error| Failure::of(error, doubt))?;
+        committed.map_err(in_doubt)?;
         match self.opened.warning.take().filter(|_| access == Access::Write) {
             None => Ok(rows),
             Some(warning) => Err(Failure::new(
@@ -134,12 +154,12 @@ impl Connection {
         }
     }
 
-    /// Runs several statements without parameters, in one transaction.
+    /// Runs several statements without parameters, in one transaction, and waits at most `limit`.
     pub(super) async fn run_script(&mut self, limit: Duration, sql: &str) -> Result<(), Failure> {
         let (client, script) = (&self.opened.client, format!("{}; {sql}", begin(limit)));
         self.is_busy = true;
-        let (ran, committed) =
-            futures::join!(client.batch_execute(&script), client.batch_execute("COMMIT"));
+        let both = join(client.batch_execute(&script), client.batch_execute("COMMIT"));
+        let (ran, committed) = within(limit, both).await?;
         self.is_busy = committed.is_err();
         ran.and(committed).map_err(|error| Failure::of(error, Certainty::MaybeApplied))
     }
@@ -151,6 +171,10 @@ impl Drop for Connection {
             self.opened.task.abort();
         }
     }
+}
+
+async fn within<T>(limit: Duration, step: impl Future<Output = T>) -> Result<T, Failure> {
+    timeout(limit, step).await.map_err(|_| Failure::timed_out(Certainty::MaybeApplied))
 }
 
 /// The database's own defaults must not matter: a write must see what was committed while it waited for a lock,

@@ -49,6 +49,8 @@ pub(super) struct Link {
     open: AtomicUsize,
     overdue_writes: AtomicUsize,
     waits_for_standby: AtomicBool,
+    /// The value that the monitor has checked. Each write sets it, because a pooler may hand out any session.
+    synchronous_commit: watch::Sender<Arc<str>>,
     has_ended: watch::Sender<bool>,
     suspicion: Arc<Notify>,
 }
@@ -75,6 +77,7 @@ impl Pool {
             open: AtomicUsize::new(0),
             overdue_writes: AtomicUsize::new(0),
             waits_for_standby: AtomicBool::new(false),
+            synchronous_commit: watch::Sender::new("on".into()),
             has_ended: watch::Sender::new(false),
             suspicion: Arc::clone(&self.suspicion),
         })
@@ -179,8 +182,13 @@ impl Link {
         self.give_back(connection);
     }
 
-    pub(super) fn set_waits_for_standby(&self, waits: bool) {
-        self.waits_for_standby.store(waits, Ordering::Relaxed);
+    pub(super) fn set_commits(&self, synchronous_commit: &str, waits_for_standby: bool) {
+        self.synchronous_commit.send_replace(synchronous_commit.into());
+        self.waits_for_standby.store(waits_for_standby, Ordering::Relaxed);
+    }
+
+    pub(super) fn has_overdue_writes(&self) -> bool {
+        self.overdue_writes.load(Ordering::Relaxed) > 0
     }
 
     fn give_back(&self, connection: Connection) {
@@ -199,9 +207,7 @@ impl Link {
             Access::Write if self.waits_for_standby.load(Ordering::Relaxed) => {
                 refuse(ErrorKind::NotReplicated, WAITS_FOR_STANDBY)
             }
-            Access::Write if self.overdue_writes.load(Ordering::Relaxed) > 0 => {
-                refuse(ErrorKind::HeldBack, OVERDUE)
-            }
+            Access::Write if self.has_overdue_writes() => refuse(ErrorKind::HeldBack, OVERDUE),
             Access::Read | Access::Write => Ok(()),
         }
     }
@@ -270,9 +276,11 @@ impl Lease {
     ) -> Result<Vec<Row>, Failure> {
         let (access, mut has_ended) = (self.access, self.link.has_ended.subscribe());
         let connection = self.connection.as_mut().expect("a lease has it until it is dropped");
+        let level =
+            (access == Access::Write).then(|| Arc::clone(&self.link.synchronous_commit.borrow()));
         tokio::select! {
             biased;
-            rows = connection.run(access, limit, sql, parameters) => rows,
+            rows = connection.run(access, limit, level.as_deref(), sql, parameters) => rows,
             _ = has_ended.wait_for(|has_ended| *has_ended) => Err(lost(access.without_reply())),
             () = self.link.until_hopeless(access, limit) => {
                 Err(Failure::timed_out(access.without_reply()))

@@ -1,14 +1,16 @@
 //! Which servers the store refuses, what it warns of, and how it finds the primary.
 
 use oncegate_core::ReserveVerdict;
-use oncegate_store::internal::{PostgresConfig, PostgresStore};
+use oncegate_store::internal::{PostgresConfig, PostgresStore, TableCreation};
 use oncegate_store::{Certainty, Heartbeat, Store};
 use oncegate_test_support::Port;
 use oncegate_test_support::postgres::{OWNER, Postgres};
 use oncegate_test_support::wait::until;
 
 use crate::support::calls::{finish, id, proceed, replayed, reserve};
-use crate::support::postgres::{config, config_of, impatient, open, problem, until_warned};
+use crate::support::postgres::{
+    config, config_of, impatient, open, pay, problem, until_ready, until_refused, until_warned,
+};
 
 fn both(first: &Postgres, second: &Postgres) -> String {
     format!("postgres://{OWNER}@127.0.0.1:{},127.0.0.1:{}/postgres", first.port(), second.port())
@@ -109,13 +111,13 @@ async fn a_user_who_may_not_create_the_table_gets_the_sql_for_it() {
     assert_eq!((store.sql_to_run(), store.sweep().await.ok()), (None, Some(0)));
 
     server.sql(r#"REVOKE DELETE ON oncegate_store FROM "the gateway""#);
-    assert!(problem(own).await.contains(r#"DELETE ON oncegate_store TO "the gateway";"#));
+    assert!(problem(own).await.contains(r#"DELETE ON public.oncegate_store TO "the gateway";"#));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn gateways_that_start_together_create_one_table() {
     let server = Postgres::with_settings(&[]);
-    let looking = PostgresConfig { creates_table: false, ..config(&server) };
+    let looking = PostgresConfig { creation: TableCreation::Never, ..config(&server) };
     assert!(problem(looking).await.contains("has no table"));
     let starts = (0..4).map(|_| PostgresStore::open(config(&server)));
     for store in futures::future::join_all(starts).await {
@@ -123,4 +125,86 @@ async fn gateways_that_start_together_create_one_table() {
     }
     server.sql("ALTER FUNCTION oncegate_write_1 RENAME TO oncegate_write_2");
     assert!(problem(config(&server)).await.contains("a later release has changed its format"));
+}
+
+#[tokio::test]
+async fn the_store_follows_a_promotion_and_never_returns_to_the_former_primary() {
+    let old = Postgres::with_settings(&[]);
+    drop(open(config(&old)).await);
+    let mut new = Postgres::standby(old.port(), Port::reserve());
+    let store = open(config_of(&both(&old, &new))).await;
+    // The old primary goes on confirming writes.
+    new.sql("SELECT pg_promote()");
+    until_warned(
+        &store,
+        &format!("second primary of PostgreSQL answers at 127.0.0.1 port {}", old.port()),
+    )
+    .await;
+    pay(&store, 1).await;
+    assert_eq!(old.sql("SELECT count(*) FROM oncegate_store"), "0");
+    new.kill();
+    until_refused(&store, "is a former primary").await;
+    new.restart().await;
+    until_ready(&store).await;
+    assert_eq!(replayed(&store, &id(1)).await, b"paid");
+}
+
+#[tokio::test]
+async fn another_system_is_followed_although_its_timeline_is_lower() {
+    // Only the second has an `initdb` of its own, and so another system identifier.
+    let (first, upgraded) = (Postgres::with_settings(&[]), Postgres::with_default_sizes());
+    let promoted = Postgres::standby(first.port(), Port::reserve());
+    promoted.sql("SELECT pg_promote()");
+    pay(&open(config(&promoted)).await, 1).await;
+    let store = open(config_of(&both(&upgraded, &promoted))).await;
+    upgraded.sql(&promoted.dump());
+    promoted.set("default_transaction_read_only", "on").await;
+    until("the switch", async || (store.reconnects() > 0).then_some(())).await;
+    until("a write", async || store.reserve(&id(2), reserve(1)).await.ok()).await;
+    assert_eq!(upgraded.sql("SELECT count(*) FROM oncegate_store"), "2");
+    assert_eq!(replayed(&store, &id(1)).await, b"paid");
+
+    // A reconnect does not lead back, even if the old system takes writes again.
+    promoted.set("default_transaction_read_only", "off").await;
+    let before = store.reconnects();
+    upgraded.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'oncegate'");
+    until("a reconnect", async || (store.reconnects() > before).then_some(())).await;
+    assert!(until("a read", async || store.peek(&id(2)).await.ok()).await.is_some());
+}
+
+#[tokio::test]
+async fn a_changed_default_of_the_database_reaches_a_running_store() {
+    let server = Postgres::with_settings(&[]);
+    server.sql("CREATE DATABASE own");
+    let store = open(config_of(&server.url("own"))).await;
+    server.sql("ALTER DATABASE own SET default_transaction_read_only = on");
+    until_warned(&store, "read-only").await;
+    server.sql("ALTER DATABASE own RESET ALL");
+    until("a write", async || store.reserve(&id(1), reserve(1)).await.ok()).await;
+    server.sql("ALTER DATABASE own SET synchronous_commit = off");
+    until_refused(&store, "synchronous_commit = off").await;
+}
+
+#[tokio::test]
+async fn durable_covers_fsync_but_not_commits_that_do_not_wait() {
+    let server = Postgres::with_settings(&["fsync = off"]);
+    let store = open(PostgresConfig { durable: true, ..config(&server) }).await;
+    assert_eq!(store.health().warnings, [""; 0]);
+    server.set("synchronous_commit", "off").await;
+    until_refused(&store, "synchronous_commit = off").await;
+}
+
+#[tokio::test]
+async fn commits_that_no_standby_confirms_any_more_draw_a_warning() {
+    let (server, subscriber) =
+        (Postgres::with_settings(&["wal_level = logical"]), Postgres::with_settings(&[]));
+    let store = open(config(&server)).await;
+    server.sql("CREATE PUBLICATION changes");
+    let source = server.url("postgres");
+    subscriber
+        .sql(&format!("CREATE SUBSCRIPTION reader CONNECTION '{source}' PUBLICATION changes"));
+    server.set("synchronous_standby_names", "*").await;
+    until_warned(&store, "a logical subscriber can confirm").await;
+    server.set("synchronous_standby_names", "").await;
+    until_warned(&store, "no longer waits for a synchronous standby").await;
 }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use oncegate_core::{Ending, Finish, Release, Reserve, ReserveVerdict, UnknownReason};
-use oncegate_store::internal::{PostgresConfig, PostgresStore};
+use oncegate_store::internal::{PostgresConfig, PostgresStore, TableCreation};
 use oncegate_store::{Heartbeat, LedgerPage, Store};
 use oncegate_test_support::postgres::Postgres;
 
@@ -63,7 +63,8 @@ async fn today_s_rows_are_those_of_format_1() {
 #[tokio::test]
 async fn a_store_in_format_1_keeps_its_meaning() {
     let (server, clock) = (restored(), support::clock());
-    let settings = PostgresConfig { clock: clock.clone(), creates_table: false, ..config(&server) };
+    let settings =
+        PostgresConfig { clock: clock.clone(), creation: TableCreation::Never, ..config(&server) };
     let store = open(settings).await;
     let verdict = async |n| store.reserve(&id(n), reserve(2)).await.expect("a verdict");
     assert_eq!(replayed(&store, &id(1)).await, b"paid");

@@ -73,7 +73,22 @@ async fn a_foreign_lock_on_one_row_fails_no_other_call_of_its_batch() {
 #[tokio::test]
 async fn a_missing_standby_stops_writes_without_using_up_the_server_s_connections() {
     let server = Postgres::with_settings(&[]);
-    let store = with_an_answer(&server).await;
+    outlasts_a_missing_standby(&server, with_an_answer(&server).await).await;
+}
+
+#[tokio::test]
+async fn a_missing_standby_is_noticed_by_a_login_that_acts_as_a_group_role() {
+    let server = Postgres::with_settings(&[]);
+    with_an_answer(&server).await.close().await;
+    server.sql(
+        "CREATE ROLE gateways; GRANT ALL ON oncegate_store TO gateways; \
+         CREATE ROLE today LOGIN IN ROLE gateways; ALTER ROLE today SET role = gateways",
+    );
+    let url = server.url("postgres").replace(OWNER, "today");
+    outlasts_a_missing_standby(&server, open(impatient(&url)).await).await;
+}
+
+async fn outlasts_a_missing_standby(server: &Postgres, store: PostgresStore) {
     server.set("synchronous_standby_names", "absent").await;
     let mut key = 0;
     until("a refusal before sending", async || {

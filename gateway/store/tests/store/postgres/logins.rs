@@ -9,7 +9,7 @@ use oncegate_test_support::postgres::{OWNER, Postgres};
 use oncegate_test_support::wait::until;
 
 use crate::support::calls::{finish, id, proceed, replayed, reserve};
-use crate::support::postgres::{config_of, config_with, fields, open, problem};
+use crate::support::postgres::{config_of, config_with, fields, open, problem, until_warned};
 
 #[tokio::test]
 async fn the_store_logs_in_over_tls_with_a_password_that_changes() {
@@ -34,6 +34,7 @@ async fn the_store_logs_in_over_tls_with_a_password_that_changes() {
     let trusting = DatabaseFields { password_file, ca_file: Some(files.ca.clone()), ..fields() };
     let store = open(config_with(&url, trusting)).await;
     proceed(&store, &id(1), 1).await;
+    assert_eq!(store.health().warnings, [""; 0]);
 
     server.sql("ALTER ROLE gateway PASSWORD 'second'");
     server.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'gateway'");
@@ -59,4 +60,12 @@ async fn the_store_works_behind_a_pooler_in_transaction_mode() {
     assert_eq!(other.sweep().await.ok(), Some(0));
     pooler.kill_and_restart().await;
     assert_eq!(until("a listing", async || one.identities().await.ok()).await.len(), 300);
+}
+
+#[tokio::test]
+async fn a_ca_that_checks_nothing_draws_a_warning() {
+    let (server, certificates) = (Postgres::with_settings(&[]), Certificates::new());
+    let fields = DatabaseFields { ca_file: Some(certificates.files().ca.clone()), ..fields() };
+    let store = open(config_with(&server.url("postgres"), fields)).await;
+    until_warned(&store, "put `sslmode=verify-full` into `store.url`").await;
 }

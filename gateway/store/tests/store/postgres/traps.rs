@@ -1,4 +1,4 @@
-//! Three ways in which PostgreSQL seems to grant a reservation that it does not hold safely.
+//! Ways in which PostgreSQL's reply hides what became of a write.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -6,11 +6,13 @@ use std::time::Duration;
 use oncegate_core::ReserveVerdict;
 use oncegate_store::internal::PostgresStore;
 use oncegate_store::{Certainty, ErrorKind, Store};
-use oncegate_test_support::postgres::Postgres;
+use oncegate_test_support::postgres::{OWNER, Postgres};
 use oncegate_test_support::wait::until;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
 
 use crate::support::calls::{id, proceed, reserve};
-use crate::support::postgres::{config, open};
+use crate::support::postgres::{config, config_of, open};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_twin_whose_insert_waited_for_the_winner_is_busy() {
@@ -98,4 +100,56 @@ async fn a_repeated_reservation_does_not_proceed_on_its_own_unreplicated_row() {
     server.set("synchronous_standby_names", "").await;
     let verdict = until("writes", async || store.reserve(&id(1), reserve(1)).await.ok()).await;
     assert!(matches!(verdict, ReserveVerdict::Proceed { fence, .. } if fence == first.claim.fence));
+}
+
+#[tokio::test]
+async fn a_write_commits_with_the_checked_setting_whatever_its_session_has() {
+    let server = Postgres::with_settings(&[]);
+    let store = open(config(&server)).await;
+    // Each write leaves its session as another client of a pooler might.
+    server.sql(
+        "CREATE TABLE levels (level text); \
+         CREATE FUNCTION spoil() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN \
+         INSERT INTO levels VALUES (current_setting('synchronous_commit')); \
+         SET synchronous_commit = off; RETURN NULL; END $$; \
+         CREATE TRIGGER spoil AFTER INSERT ON oncegate_store EXECUTE FUNCTION spoil()",
+    );
+    for key in 0..10 {
+        proceed(&store, &id(key), 1).await;
+    }
+    assert_eq!(server.sql("SELECT DISTINCT level FROM levels"), "on");
+}
+
+/// Carries a connection to the server, and turns the `BEGIN` of each write into a syntax error.
+async fn spoil_begin(client: TcpStream, port: u16) -> std::io::Result<()> {
+    const OF_A_WRITE: &[u8] = b"SET LOCAL synchronous_commit";
+    let (mut from_client, mut to_client) = client.into_split();
+    let (mut from_server, mut to_server) =
+        TcpStream::connect(("127.0.0.1", port)).await?.into_split();
+    tokio::spawn(async move { tokio::io::copy(&mut from_server, &mut to_client).await });
+    let mut chunk = Vec::with_capacity(1 << 16);
+    while from_client.read_buf(&mut chunk).await? > 0 {
+        if let Some(at) = chunk.windows(OF_A_WRITE.len()).position(|part| part == OF_A_WRITE) {
+            chunk[at] = b'X';
+        }
+        to_server.write_all(&chunk).await?;
+        chunk.clear();
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_write_whose_begin_has_failed_may_be_applied() {
+    let server = Postgres::with_settings(&[]);
+    let (listener, port) = (TcpListener::bind("127.0.0.1:0").await.expect("a port"), server.port());
+    let url = format!("postgres://{OWNER}@{}/postgres", listener.local_addr().expect("an address"));
+    tokio::spawn(async move {
+        while let Ok((client, _)) = listener.accept().await {
+            tokio::spawn(spoil_begin(client, port));
+        }
+    });
+    let store = open(config_of(&url)).await;
+    let error = store.reserve(&id(1), reserve(1)).await.expect_err("no transaction");
+    assert_eq!(error.certainty(), Certainty::MaybeApplied, "{error}");
+    assert!(store.peek(&id(1)).await.expect("read").is_some());
 }

@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use oncegate_core::Identity;
 use oncegate_postgres::internal::{ConnectionString, Database, DatabaseFields};
 use oncegate_store::conformance::Subject;
-use oncegate_store::internal::{PostgresConfig, PostgresStore};
+use oncegate_store::internal::{PostgresConfig, PostgresStore, TableCreation};
 use oncegate_store::{Clock, Store};
 use oncegate_test_support::postgres::Postgres;
 use oncegate_test_support::wait::until;
@@ -64,7 +64,7 @@ pub(crate) fn config_with(url: &str, fields: DatabaseFields) -> PostgresConfig {
         namespace: NAMESPACE.to_owned(),
         allow_volatile: false,
         durable: false,
-        creates_table: true,
+        creation: TableCreation::UnlessElsewhere,
         clock: Clock::wall(),
     }
 }

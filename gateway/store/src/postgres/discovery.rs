@@ -1,0 +1,208 @@
+//! Asks the servers of the URL, and chooses one.
+//!
+//! A primary and its standbys have one system identifier, and each promotion raises their timeline. A server below
+//! the highest timeline that was seen has been replaced, and lacks later records. Another system, as after an
+//! upgrade, counts from 1 again.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use futures::future::join_all;
+use oncegate_postgres::internal::{Database, Server};
+
+use super::checks::Facts;
+use super::connection::{Connection, Failure, column};
+use crate::ErrorKind;
+
+/// How many systems are remembered. Beyond that, all are forgotten.
+const SYSTEMS_MAX: usize = 1024;
+const TIMELINE: &str =
+    "SELECT ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::bigint";
+const SYSTEM: &str = "SELECT system_identifier FROM pg_control_system()";
+
+/// Each is `None` on a standby, or if the server does not tell it.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Lineage {
+    system: Option<i64>,
+    timeline: Option<i64>,
+}
+
+/// A server that has answered.
+pub(super) struct Candidate {
+    pub(super) server: Server,
+    pub(super) connection: Connection,
+    pub(super) facts: Facts,
+    pub(super) lineage: Lineage,
+}
+
+/// The answers of all servers, in the order of the URL.
+pub(super) struct Survey {
+    candidates: Vec<Candidate>,
+    failures: Vec<String>,
+}
+
+/// The highest timeline that was seen in each system.
+#[derive(Default)]
+pub(super) struct Timelines(HashMap<Option<i64>, i64>);
+
+impl Candidate {
+    fn fitness(&self) -> (bool, bool, bool) {
+        (!self.facts.is_standby, self.facts.has_table(), !self.facts.session.is_read_only)
+    }
+
+    fn is_same_server(&self, other: &Self) -> bool {
+        self.facts.started == other.facts.started
+    }
+}
+
+impl Survey {
+    /// Asks all servers at once, each on a new connection. `known` has the start time of the server in use, which
+    /// is not asked for its lineage again: one that refuses would log an error each time.
+    pub(super) async fn take(database: Database, known: Option<(String, Lineage)>) -> Self {
+        let servers = &database.connection.servers;
+        let answers =
+            join_all(servers.iter().map(|server| ask(&database, server, known.as_ref()))).await;
+        let mut survey = Self { candidates: Vec::new(), failures: Vec::new() };
+        for (server, answer) in servers.iter().zip(answers) {
+            match answer {
+                Ok(candidate) => survey.candidates.push(candidate),
+                Err(failure) => survey.failures.push(format!("{server}: {}", failure.message)),
+            }
+        }
+        survey
+    }
+
+    /// The best server that has not been replaced. `last` is that of the server that was used last.
+    pub(super) fn best(
+        mut self,
+        last: Lineage,
+        timelines: &mut Timelines,
+    ) -> Result<Candidate, String> {
+        self.drop_replaced(timelines);
+        let failures = self.failures.join("; ");
+        match fittest(self.candidates, last) {
+            Some(best) if best.facts.is_standby && !failures.is_empty() => Err(format!(
+                "no connection to a primary of PostgreSQL: {} is a standby; {failures}",
+                best.server
+            )),
+            Some(best) => Ok(best),
+            None => Err(format!("no connection to PostgreSQL: {failures}")),
+        }
+    }
+
+    /// What to use in place of `current`: a better server, or the same one if its new sessions differ.
+    pub(super) fn successor(
+        mut self,
+        current: &Candidate,
+        timelines: &mut Timelines,
+    ) -> Option<Candidate> {
+        self.drop_replaced(timelines);
+        let is_replaced = timelines.has_replaced(current.lineage);
+        self.candidates.retain(|other| match other.is_same_server(current) {
+            true => other.server == current.server && other.facts.session != current.facts.session,
+            false => is_replaced || other.fitness() > current.fitness(),
+        });
+        fittest(self.candidates, current.lineage)
+    }
+
+    /// Warns of another server that a starting gateway could use.
+    pub(super) fn second_primary_warning(&self, current: &Candidate) -> Option<String> {
+        let takes_writes =
+            |other: &&Candidate| !other.facts.is_standby && !other.facts.session.is_read_only;
+        let other = self
+            .candidates
+            .iter()
+            .filter(takes_writes)
+            .find(|other| !other.is_same_server(current))?;
+        Some(format!(
+            "a second primary of PostgreSQL answers at {}, and this gateway does not use it: if another gateway \
+             does, a key can run at both. Stop the former primary, or make it a standby",
+            other.server
+        ))
+    }
+
+    fn drop_replaced(&mut self, timelines: &mut Timelines) {
+        self.candidates.iter().for_each(|candidate| timelines.observe(candidate.lineage));
+        for replaced in self.candidates.extract_if(.., |one| timelines.has_replaced(one.lineage)) {
+            self.failures.push(format!(
+                "{} is a former primary, which lacks the records since the last promotion. Bring the promoted \
+                 server back, or see \"Failover\" in docs/operations/postgres.md",
+                replaced.server
+            ));
+        }
+    }
+}
+
+impl Timelines {
+    /// Without an identifier, an upgraded server would look like a replaced one for good.
+    pub(super) fn forget_unidentified(&mut self) {
+        self.0.remove(&None);
+    }
+
+    fn observe(&mut self, lineage: Lineage) {
+        let Some(timeline) = lineage.timeline else { return };
+        if self.0.len() > SYSTEMS_MAX {
+            self.0.clear();
+        }
+        let highest = self.0.entry(lineage.system).or_default();
+        *highest = timeline.max(*highest);
+    }
+
+    fn has_replaced(&self, lineage: Lineage) -> bool {
+        lineage
+            .timeline
+            .zip(self.0.get(&lineage.system))
+            .is_some_and(|(own, highest)| own < *highest)
+    }
+}
+
+pub(super) async fn connect(
+    database: &Database,
+    server: &Server,
+) -> Result<(Connection, Facts), Failure> {
+    let mut connection = Connection::open(database, server).await?;
+    let facts = Facts::read(&mut connection, database.timeout).await?;
+    Ok((connection, facts))
+}
+
+/// Among equals, the system that was used last wins, because it has the latest records. Then the higher timeline
+/// does, and then the first, so that starting gateways of all releases choose the same.
+fn fittest(candidates: Vec<Candidate>, last: Lineage) -> Option<Candidate> {
+    let was_used = |one: &Candidate| last.system.is_some() && one.lineage.system == last.system;
+    candidates
+        .into_iter()
+        .rev()
+        .max_by_key(|one| (one.fitness(), was_used(one), one.lineage.timeline))
+}
+
+async fn ask(
+    database: &Database,
+    server: &Server,
+    known: Option<&(String, Lineage)>,
+) -> Result<Candidate, Failure> {
+    let (mut connection, facts) = connect(database, server).await?;
+    let lineage = match known {
+        _ if facts.is_standby => Lineage::default(),
+        Some((started, lineage)) if *started == facts.started => *lineage,
+        Some(_) | None => Lineage {
+            system: number(&mut connection, database.timeout, SYSTEM).await?,
+            timeline: number(&mut connection, database.timeout, TIMELINE).await?,
+        },
+    };
+    Ok(Candidate { server: server.clone(), connection, facts, lineage })
+}
+
+/// `None` if the server refuses the statement. A passing failure must not make a replaced server acceptable.
+async fn number(
+    connection: &mut Connection,
+    limit: Duration,
+    sql: &str,
+) -> Result<Option<i64>, Failure> {
+    match connection.read(limit, sql, &[]).await {
+        Ok(rows) => Ok(rows.first().and_then(|row| column(row, 0).ok())),
+        Err(failure) if failure.kind == ErrorKind::TimedOut || !connection.is_usable() => {
+            Err(failure)
+        }
+        Err(_) => Ok(None),
+    }
+}
