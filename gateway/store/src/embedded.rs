@@ -19,6 +19,7 @@
 //! - **A broken disk.** Any other write error stops the store until the process restarts. The store
 //!   cannot check whether that write is durable: the page cache may show data that the disk does
 //!   not have.
+//! - **A directory that is deleted or replaced** stops the running store; see [`placement`].
 //! - **Corruption is detected.** A store with corrupt files does not open, and the error names the
 //!   directory and the remedy; see [`journal`], [`tables`] and [`commit_marker`]. If a table
 //!   becomes corrupt later, the calls that read it fail as `Corrupt`. A record that cannot be
@@ -52,6 +53,7 @@ mod commit_marker;
 mod disk;
 mod disk_space;
 mod journal;
+mod placement;
 mod raw;
 mod reopen;
 mod status;
@@ -75,7 +77,7 @@ use self::batch::Edit;
 use self::disk::{Disk, OpenedDisk, SharedDisk, Sizes};
 pub use self::disk_space::DiskSpace;
 use self::disk_space::SpaceMonitor;
-use self::status::Status;
+use self::status::{DISPLACED, Status};
 use self::writer::{BusyTimer, Job, Message, Reply, StatusSender, Writer};
 use crate::clock::MonotonicClock;
 use crate::internal::event_methods;
@@ -405,7 +407,7 @@ impl Store for EmbeddedStore {
         Box::pin(std::future::ready(Ok(Watch::quiet())))
     }
 
-    /// This store cannot lose its data while the gateway runs, so it keeps no heartbeats.
+    /// This store checks its own files before each batch, so it keeps no heartbeats.
     fn sign<'a>(&'a self, _gateway: &'a str, _number: u64) -> StoreFuture<'a, Vec<Heartbeat>> {
         Box::pin(std::future::ready(Ok(Vec::new())))
     }
@@ -431,6 +433,11 @@ impl Store for EmbeddedStore {
             Status::Stopped(why) => Health::bad(format!(
                 "the store at {} takes no more writes: {why}. It opens itself again as soon as there \
                  is room.",
+                self.path.display()
+            )),
+            Status::Displaced => Health::bad(format!(
+                "the store at {} takes no more writes: {DISPLACED}. A restart would forget records, and their \
+                 retries would run again. First see \"If the directory is gone\" in docs/operations/deployment.md",
                 self.path.display()
             )),
             Status::Closed => Health::bad("the store is closed"),

@@ -30,16 +30,23 @@ pub(super) struct CommitMarker {
     salt: Salt,
     number: u64,
     synced: u64,
+    /// A later write must not hide that.
+    was_overwritten: bool,
 }
 
 impl CommitMarker {
     /// Creates the file, with the number zero.
     pub(super) fn create(path: &Path, salt: Salt) -> io::Result<Self> {
-        let file = File::create(path.join(NAME))?;
-        let mut commit_marker = Self { file, salt, number: 0, synced: 0 };
+        let file = OpenOptions::new()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .open(path.join(NAME))?;
+        let commit_marker = Self { file, salt, number: 0, synced: 0, was_overwritten: false };
         // Allocate the whole file now, so that later writes succeed on a full disk.
         commit_marker.file.write_all_at(&[0; 1024], 0)?;
-        commit_marker.acknowledge(0)?;
+        commit_marker.file.write_all_at(&slot_of(0, &salt), SLOTS[0])?;
         commit_marker.file.sync_all()?;
         Ok(commit_marker)
     }
@@ -54,15 +61,30 @@ impl CommitMarker {
             (slot_of(number, &salt) == slot).then_some(number)
         };
         let [even, odd] = SLOTS.each_ref().map(read);
-        Ok(even.max(odd).map(|number| Self { file, salt, number, synced: number }))
+        Ok(even.max(odd).map(|number| Self {
+            file,
+            salt,
+            number,
+            synced: number,
+            was_overwritten: false,
+        }))
     }
 
     pub(super) fn number(&self) -> u64 {
         self.number
     }
 
+    /// Whether somebody else has written to the file, as a copy over the directory does.
+    pub(super) fn is_overwritten(&self) -> bool {
+        let (mut slot, at) = ([0; SLOT_LEN], SLOTS[usize::from(self.number % 2 == 1)]);
+        self.was_overwritten
+            || (self.file.read_at(&mut slot, at).is_ok()
+                && slot != slot_of(self.number, &self.salt))
+    }
+
     /// Records that this batch is on disk.
     pub(super) fn acknowledge(&mut self, number: u64) -> io::Result<()> {
+        self.was_overwritten = self.is_overwritten();
         let at = SLOTS[usize::from(number % 2 == 1)];
         self.file.write_all_at(&slot_of(number, &self.salt), at)?;
         self.number = number;

@@ -37,6 +37,7 @@ use oncegate_core::{Identity, Record, Timestamp, hex, unhex};
 
 use super::commit_marker::CommitMarker;
 use super::journal::{self, BatchMark, CheckError, MARK, Salt};
+use super::placement::Placement;
 use super::tables::{self, UncheckedTables};
 use crate::listing::Bounds;
 use crate::record::{StoredRecord, decode, encode_after};
@@ -78,6 +79,7 @@ pub(super) struct Disk {
     due: Keyspace,
     meta: Keyspace,
     commit_marker: Arc<Mutex<CommitMarker>>,
+    placement: Arc<Placement>,
     salt: Salt,
     sizes: Sizes,
     db: Database,
@@ -307,6 +309,9 @@ impl Disk {
             due: keyspace("due")?,
             meta: keyspace("meta")?,
             commit_marker: Arc::new(Mutex::new(commit_marker)),
+            placement: Arc::new(
+                Placement::of(path).map_err(|error| io_error(path, "read", error))?,
+            ),
             salt,
             sizes,
             db,
@@ -316,6 +321,15 @@ impl Disk {
 
     pub(super) fn sizes(&self) -> Sizes {
         self.sizes
+    }
+
+    pub(super) fn placement(&self) -> Arc<Placement> {
+        Arc::clone(&self.placement)
+    }
+
+    /// Whether the directory no longer holds what this store has written.
+    pub(super) fn is_displaced(&self) -> bool {
+        self.placement.is_lost() || self.commit_marker().is_overwritten()
     }
 
     fn keyspaces(&self) -> [&Keyspace; 3] {

@@ -38,7 +38,7 @@ fn reopen(writer: Writer) -> Option<Writer> {
     let Writer {
         disk, clock, inbox, status_tx, busy, mut monitor, sweep_every, shared_disk, ..
     } = writer;
-    let (path, sizes) = (monitor.path().to_owned(), disk.sizes());
+    let (path, sizes, placement) = (monitor.path().to_owned(), disk.sizes(), disk.placement());
     monitor.record_stop(&disk);
     // A running read has its own handle. The directory stays locked until that is dropped.
     shared_disk.clear();
@@ -54,7 +54,10 @@ fn reopen(writer: Writer) -> Option<Writer> {
         if Instant::now() < next {
             continue;
         }
-        if monitor.may_reopen() {
+        if placement.is_lost() {
+            // Somebody has made room by deleting the store. Opening would create an empty one.
+            status_tx.set_displaced(true);
+        } else if monitor.may_reopen() {
             match disk::open(&path, sizes) {
                 Ok(OpenedDisk { disk, .. }) => {
                     shared_disk.put(disk.clone());

@@ -1,5 +1,7 @@
 //! The status that the writer thread reports to the store.
 
+pub(super) const DISPLACED: &str = "its directory was deleted, moved or replaced";
+
 #[derive(Clone, Debug)]
 pub(super) enum Status {
     Open,
@@ -9,5 +11,7 @@ pub(super) enum Status {
     Broken(String),
     /// A write failed for lack of space, or the engine stopped. The store reopens itself.
     Stopped(String),
+    /// See [`DISPLACED`]. All calls to the writer are refused until the directory is back.
+    Displaced,
     Closed,
 }

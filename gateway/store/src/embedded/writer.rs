@@ -18,7 +18,7 @@ use tokio::sync::{oneshot, watch};
 use super::batch::{Batch, Edit, ReplyTiming};
 use super::disk::{Disk, Entry, SharedDisk, WriteBatch, may_be_reopened};
 use super::disk_space::SpaceMonitor;
-use super::status::Status;
+use super::status::{DISPLACED, Status};
 use crate::clock::MonotonicClock;
 use crate::record::StoredRecord;
 use crate::{Certainty, Error, ErrorKind, LedgerPage, RawRecord, label, ledger};
@@ -136,7 +136,9 @@ impl Writer {
     /// Serves the queued calls, then one slice of the sweep if it is due. Returns when the next
     /// slice is due, or `None` if the queue is closed.
     pub(super) fn run_once(&mut self, sweep_at: Instant) -> Option<Instant> {
-        match self.inbox.recv_timeout(sweep_at.saturating_duration_since(Instant::now())) {
+        let received = self.inbox.recv_timeout(sweep_at.saturating_duration_since(Instant::now()));
+        self.status_tx.set_displaced(self.disk.is_displaced());
+        match received {
             Ok(message) => self.work(message),
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return None,
@@ -464,6 +466,7 @@ impl StatusSender {
     pub(super) fn broken(&self) -> Option<String> {
         match &*self.0.borrow() {
             Status::Broken(why) | Status::Stopped(why) => Some(why.clone()),
+            Status::Displaced => Some(DISPLACED.to_owned()),
             Status::Open | Status::Full(_) | Status::Closed => None,
         }
     }
@@ -475,6 +478,25 @@ impl StatusSender {
     pub(super) fn reopened(&self) {
         tracing::info!("the store is open again");
         self.0.send_replace(Status::Open);
+    }
+
+    /// Logs each change.
+    pub(super) fn set_displaced(&self, is_displaced: bool) {
+        self.0.send_if_modified(|status| match (&*status, is_displaced) {
+            (Status::Open | Status::Full(_) | Status::Stopped(_), true) => {
+                tracing::error!("the store takes no more writes: {DISPLACED}");
+                *status = Status::Displaced;
+                true
+            }
+            (Status::Displaced, false) => {
+                tracing::info!("the store's directory is back");
+                *status = Status::Open;
+                true
+            }
+            (Status::Open | Status::Full(_) | Status::Stopped(_), false)
+            | (Status::Displaced, true)
+            | (Status::Broken(_) | Status::Closed, _) => false,
+        });
     }
 
     /// Updates the status for low disk space, and logs each change.
@@ -494,7 +516,8 @@ impl StatusSender {
                 *status = Status::Full(shortage);
                 false
             }
-            (Status::Open, None) | (Status::Broken(_) | Status::Stopped(_) | Status::Closed, _) => {
+            (Status::Open, None)
+            | (Status::Broken(_) | Status::Stopped(_) | Status::Displaced | Status::Closed, _) => {
                 false
             }
         });

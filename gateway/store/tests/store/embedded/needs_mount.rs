@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use oncegate_core::{Claim, OwnerToken, ReserveVerdict};
 use oncegate_store::{Certainty, DiskSpace, EmbeddedOptions, EmbeddedStore, Error, Store};
+use oncegate_test_support::wait::until;
 
 use super::disk_full::{assert_refuses_and_recovers, assert_stopped};
 use crate::support::TIMEOUT;
@@ -176,5 +177,19 @@ async fn fault_m4_a_full_file_system_refuses_first_then_stops_and_loses_nothing(
         assert!(!matches!(result, ReserveVerdict::Proceed { .. }), "{n}: {result:?}");
     }
     assert_eq!(replayed(&store, &id(0)).await, b"with what is left");
+    store.close().await;
+}
+
+#[tokio::test]
+async fn a_full_store_that_was_deleted_does_not_reopen_empty() {
+    let tmpfs = Tmpfs::mount("24m");
+    let store = open(tmpfs.path(), 0).await;
+    until_refused(&store, 0).await;
+    assert_stopped(&store);
+    std::fs::remove_dir_all(tmpfs.path().join("store")).expect("removed");
+    tmpfs.resize("400m");
+    let is_gone = |why: &String| why.contains("was deleted");
+    until("the report", async || store.health().problem.filter(is_gone)).await;
+    store.reserve(&id(0), reserve(2)).await.expect_err("its record is gone");
     store.close().await;
 }
