@@ -69,6 +69,7 @@ mod replica_wait;
 mod reply;
 mod router;
 mod scripts;
+mod second_primary;
 mod slots;
 mod subscriber;
 mod target;

@@ -68,6 +68,9 @@ fn print(out: &mut dyn Write, status: &Value) -> std::io::Result<()> {
     if let url @ Value::String(_) = &store["url"] {
         writeln!(out, "             {}", text(url))?;
     }
+    if let found @ Value::String(_) = &store["at_start"] {
+        writeln!(out, "             at this gateway's start it was {}", text(found))?;
+    }
     for warning in list(&store["warnings"]) {
         writeln!(out, "             {}", text(warning))?;
     }

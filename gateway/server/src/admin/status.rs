@@ -66,6 +66,7 @@ pub(super) async fn show(State(gateway): State<Arc<Gateway>>) -> Json<Value> {
             "url": gateway.store_place,
             "ready": health.ready,
             "problem": health.problem,
+            "at_start": gateway.fleet.history.at_start(),
             "warnings": warnings,
         },
         "warnings": gateway.credential_files.problems(),

@@ -14,15 +14,15 @@ mod heartbeat;
 pub(crate) mod writer;
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError};
+use std::sync::{Arc, OnceLock, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use oncegate_policy::{Problem, Problems};
-use oncegate_store::{Error, ScanFilter};
+use oncegate_store::{BACKUP_MEMO, Error, ScanFilter};
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use self::heartbeat::{HEARTBEAT_INTERVAL, Heartbeats, Loss, describe_loss};
+use self::heartbeat::{HEARTBEAT_INTERVAL, Heartbeats, Loss, confirmed, describe_loss};
 use self::writer::{RegisterWriter, StoredHistory, former_secret_serves, load, note_writer, read};
 use super::handle::Handle;
 use super::membership::Membership;
@@ -37,7 +37,9 @@ const NOTICES_MAX: usize = 16;
 const OTHER_SECRET_WARNING: &str = "another gateway on this store has another `secrets.fingerprint`: a retry that \
                         comes to the other one is refused with 422, or runs again where its key is \
                         derived";
-/// A start logs that the store was unused for longer than this.
+const LONG_OUTAGE_WARNING: &str = "the store, or a part of it, was away for longer than heartbeats are kept, so a \
+    loss cannot be ruled out. If it was restored or replaced, what ran since its backup runs again when it is retried";
+/// A start reports that the store was unused for longer than this.
 const SILENCE: Duration = Duration::from_secs(10 * 60);
 /// The time limit of [`History::has_records`].
 const SCAN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -57,6 +59,8 @@ pub(crate) struct History {
     unknown: Arc<UnknownOutcomes>,
     /// Warnings for `/status`.
     notices: std::sync::Mutex<Vec<String>>,
+    /// What the start has found that may be a loss. It is no warning, because a first start finds the same.
+    at_start: OnceLock<String>,
     /// Whether the start was reviewed against the history. Nothing is written before that, or the
     /// review would find its own policies.
     compared: AtomicBool,
@@ -78,6 +82,7 @@ impl History {
             membership,
             unknown,
             notices,
+            at_start: OnceLock::new(),
             compared,
             former_secret_serves,
             writer,
@@ -87,6 +92,10 @@ impl History {
 
     pub(crate) fn notices(&self) -> Vec<String> {
         self.notices.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(crate) fn at_start(&self) -> Option<&String> {
+        self.at_start.get()
     }
 
     /// Whether new records must be readable by gateways that know only the former secret.
@@ -151,9 +160,21 @@ impl History {
         };
         note_writer(&self.membership, &register);
         let silent = clock::seconds().saturating_sub(register.latest());
+        let since = format_time(clock::from_seconds(register.latest()));
+        if !self.handle.is_store_shared && self.handle.store.memo(BACKUP_MEMO).await?.is_some() {
+            self.at_start.get_or_init(|| {
+                format!(
+                    "a backup of about {since}: what ran since then runs again when it is retried"
+                )
+            });
+        }
         if silent > SILENCE.as_secs() {
+            self.at_start.get_or_init(|| format!(
+                "unused since {since}. If a gateway has served since then, this is an earlier state, and \
+                 retries run again"
+            ));
             tracing::info!(
-                since = format_time(clock::from_seconds(register.latest())),
+                since,
                 "no gateway has used this store for a while. If one has, this is an earlier state of the \
              store, and what ran since then runs again when it is retried"
             );
@@ -200,6 +221,13 @@ impl History {
                 "the store has records of an earlier version of the gateway; they count"
             );
             return;
+        }
+        // The embedded store says so itself.
+        if self.handle.is_store_shared {
+            self.at_start.get_or_init(|| {
+                "empty. If gateways have used it before, retries of earlier requests run again"
+                    .to_owned()
+            });
         }
         tracing::info!(
             namespace = self.handle.namespace,
@@ -280,11 +308,21 @@ impl History {
             let writer = self.writer.lock().await;
             (writer.made, writer.latest)
         };
-        let register = read(&self.handle.store).await.ok().flatten();
-        let earlier = register.filter(|register| register.made == made);
+        let register = read(&self.handle.store).await;
+        let went_back = register.as_ref().is_ok_and(|register| {
+            register
+                .as_ref()
+                .is_none_or(|register| register.made > made || register.latest() < latest)
+        });
+        let losses = confirmed(losses, went_back);
+        if losses.is_empty() {
+            tracing::warn!("{LONG_OUTAGE_WARNING}");
+            return self.notice(LONG_OUTAGE_WARNING.to_owned());
+        }
+        let earlier = register.ok().flatten().filter(|register| register.made == made);
         let earlier =
             earlier.map(|register| format_time(clock::from_seconds(register.latest().min(latest))));
-        let (violation, what) = describe_loss(losses, whole, earlier.as_deref());
+        let (violation, what) = describe_loss(&losses, whole, earlier.as_deref());
         self.handle.metrics.violation(violation);
         tracing::error!("{what}. What to do: OncegateStoreForgot in docs/operations/runbook.md");
         self.notice(what);

@@ -61,6 +61,13 @@ pub(super) fn check(
     Ok(warnings)
 }
 
+/// What tells a primary's process from any other. `None` for a replica, or if the server does not say.
+pub(super) fn primary_run_id(info: &str) -> Option<String> {
+    let info = Info::parse(info);
+    let id = info.get("run_id");
+    (primary(&info).is_ok() && !id.is_empty()).then(|| id.to_owned())
+}
+
 struct Info<'a>(HashMap<&'a str, &'a str>);
 
 impl<'a> Info<'a> {

@@ -11,7 +11,7 @@ use super::connect::query_once;
 use super::target::{Address, ServerOptions, Topology};
 
 /// How often a connected server is checked again.
-const RECHECK_EVERY: Duration = Duration::from_secs(10);
+pub(super) const RECHECK_EVERY: Duration = Duration::from_secs(10);
 /// The same interval with sentinels. It is short because a partitioned primary does not know that
 /// it was replaced.
 const SENTINEL_RECHECK_EVERY: Duration = Duration::from_secs(1);

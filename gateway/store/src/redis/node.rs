@@ -34,6 +34,7 @@ use super::read_counter::ReadCounter;
 use super::replica_wait::WaitBatcher;
 use super::reply::{CallFailure, classify};
 use super::scripts::Scripts;
+use super::second_primary::SecondPrimary;
 use super::target::{Address, ServerOptions};
 use super::write_check::WriteCheck;
 use crate::backoff::ReconnectDelay;
@@ -699,6 +700,10 @@ impl Supervisor {
         let address = &set.address;
         let (mut connection, read_counter) =
             (set.connections[0].connection.clone(), &set.connections[0].read_counter);
+        // Sentinels and clusters name their primaries. A proxy without batches has several servers.
+        let is_one_server = matches!(self.locator, PrimaryLocator::Fixed(_))
+            && set.connections[0].batcher.is_some();
+        let mut second_primary = is_one_server.then(SecondPrimary::new);
         let mut refuses = checked.refusal.is_some();
         self.publish(Arc::clone(&set), checked);
         let mut changes = self.state.subscribe();
@@ -737,6 +742,11 @@ impl Supervisor {
             match rechecked {
                 Ok(Ok(mut checked)) => {
                     checked.warnings.extend(found.err());
+                    if let Some(second) = &mut second_primary {
+                        checked
+                            .warnings
+                            .extend(second.warning(&self.server, address, &mut connection).await);
+                    }
                     refuses = checked.refusal.is_some();
                     self.update(checked);
                 }

@@ -17,6 +17,8 @@ pub(super) enum Loss {
     Everything,
     /// The latest writes, of about this duration.
     Latest(Duration),
+    /// No heartbeat is left, but the store was away for so long that it may have expired.
+    Possible,
 }
 
 /// The last number that one part of the store has acknowledged, and when.
@@ -56,14 +58,24 @@ impl Heartbeats {
 fn detect_loss(last: Option<LastHeartbeat>, found: Heartbeat, now: Instant) -> Option<Loss> {
     let last = last?;
     match found {
-        // The heartbeat may have expired.
-        Heartbeat::Nothing if now.duration_since(last.at) >= HEARTBEAT_TTL / 2 => None,
+        Heartbeat::Nothing if now.duration_since(last.at) >= HEARTBEAT_TTL / 2 => {
+            Some(Loss::Possible)
+        }
         Heartbeat::Nothing => Some(Loss::Everything),
         Heartbeat::Number(number) if number < last.number => Some(Loss::Latest(
             HEARTBEAT_INTERVAL * u32::try_from(last.number - number).unwrap_or(u32::MAX),
         )),
         Heartbeat::Number(_) | Heartbeat::Away => None,
     }
+}
+
+/// What counts as lost. A possible loss does only if the register, which does not expire, has gone back too.
+pub(super) fn confirmed(losses: &[Loss], register_went_back: bool) -> Vec<Loss> {
+    let confirm = |loss: &Loss| match loss {
+        Loss::Possible => register_went_back.then_some(Loss::Everything),
+        Loss::Everything | Loss::Latest(_) => Some(*loss),
+    };
+    losses.iter().filter_map(confirm).collect()
 }
 
 /// The metric and the message for a loss. `whole` is whether all parts of the store are affected.
@@ -75,7 +87,7 @@ pub(super) fn describe_loss(
 ) -> (Violation, String) {
     let store = if whole { "the store" } else { "a part of the store" };
     let latest = |loss: &Loss| match loss {
-        Loss::Everything => None,
+        Loss::Everything | Loss::Possible => None,
         Loss::Latest(span) => Some(*span),
     };
     let span = losses.iter().filter_map(latest).max().unwrap_or_default();
@@ -108,6 +120,13 @@ pub(super) fn describe_loss(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn after_a_long_outage_the_register_decides_about_a_loss() {
+        assert_eq!(confirmed(&[Loss::Possible], true), [Loss::Everything]);
+        assert_eq!(confirmed(&[Loss::Possible], false), []);
+        assert_eq!(confirmed(&[Loss::Possible, Loss::Everything], false), [Loss::Everything]);
+    }
 
     #[test]
     fn each_loss_says_how_much_is_gone() {
@@ -143,7 +162,7 @@ mod tests {
             ("a word was lost", last, Heartbeat::Number(11), second, None),
             ("nobody answers", last, Heartbeat::Away, second, None),
             ("emptied", last, Heartbeat::Nothing, second, Some(Loss::Everything)),
-            ("after a long silence", last, Heartbeat::Nothing, HEARTBEAT_TTL, None),
+            ("after a long silence", last, Heartbeat::Nothing, HEARTBEAT_TTL, Some(Loss::Possible)),
             (
                 "an earlier state",
                 last,

@@ -34,7 +34,9 @@ async fn no_connection_is_idle_for_long_enough_to_be_closed() {
     let closed = tokio::task::spawn_blocking(move || silent.read(&mut [0])).await;
     assert_eq!(closed.expect("no panic").expect("Redis closes a silent client"), 0);
 
-    assert_eq!(connections(&server), before);
+    // The check for a second primary may have one more just now.
+    let after = connections(&server);
+    assert!(before.iter().all(|id| after.contains(id)), "{before:?} {after:?}");
     proceed(&store, &id(1), 1).await;
     assert_eq!(store.reconnects(), 0);
 }
