@@ -283,8 +283,9 @@ pub(crate) fn as_system_user(program: PathBuf) -> Command {
     command
 }
 
-/// From the folder that the variable names, from the `PATH`, or from where Debian has the newest version.
-fn program(name: &str) -> PathBuf {
+/// A program of PostgreSQL: from the folder that the variable names, from the `PATH`, or from where Debian has
+/// the newest version.
+pub fn program(name: &str) -> PathBuf {
     if let Some(folder) = std::env::var_os(PROGRAMS_VARIABLE) {
         return Path::new(&folder).join(name);
     }

@@ -111,6 +111,8 @@ pub struct FaultProxy {
 #[derive(Default)]
 struct Shared {
     network: Network,
+    /// Replaces the server for new connections.
+    redirected: watch::Sender<Option<SocketAddr>>,
     armed: Mutex<Option<Armed>>,
     cuts: watch::Sender<usize>,
     end_all: watch::Sender<Option<How>>,
@@ -163,6 +165,11 @@ impl FaultProxy {
     /// Where clients connect.
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Sends new connections to another server, as a name that has moved does. Open ones stay.
+    pub fn redirect(&self, server: SocketAddr) {
+        self.shared.redirected.send_replace(Some(server));
     }
 
     /// Requests a cut, in place of an earlier one.
@@ -272,6 +279,7 @@ async fn accept(listener: TcpListener, server: SocketAddr, shared: Arc<Shared>) 
             is_closed: AtomicBool::new(false),
             shared: shared.clone(),
         };
+        let server = shared.redirected.borrow().unwrap_or(server);
         connections.spawn(connection.serve(client, peer.ip(), server));
         while connections.try_join_next().is_some() {}
     }

@@ -1,0 +1,190 @@
+//! Backup and restore of each store, with the commands of its page, and with a gateway that was left running.
+
+use std::fs;
+use std::process::Command;
+
+use oncegate_test_support::gateway::Launch;
+use oncegate_test_support::postgres::program;
+use oncegate_test_support::world::{KEY, payment};
+use oncegate_test_support::{Answer, Gateway, Policy, Store, StoreKind, Upstream, operator};
+use tempfile::TempDir;
+
+use super::{pay_when_possible, until_next_heartbeat, until_status};
+use crate::common::{ADMIN_TOKEN, read_file};
+
+const DISPLACED: &str = "its directory was deleted, moved or replaced";
+
+/// A store with one finished payment, and an operator who follows its page.
+struct Site {
+    kind: StoreKind,
+    store: Store,
+    upstream: Upstream,
+    first: Answer,
+    backups: TempDir,
+}
+
+impl Site {
+    async fn start(kind: StoreKind) -> (Self, Gateway) {
+        let (store, upstream) = (Store::start(kind), Upstream::start().await);
+        let gateway = launch(&store, &upstream).await;
+        let first = pay_when_possible(&gateway, KEY).await;
+        let backups = tempfile::tempdir().expect("a directory");
+        (Self { kind, store, upstream, first, backups }, gateway)
+    }
+
+    /// The text below a heading of the store's page.
+    fn section(&self, heading: &str) -> String {
+        let page = read_file(match self.kind {
+            StoreKind::Embedded => "docs/operations/deployment.md",
+            StoreKind::Redis => "docs/operations/redis.md",
+            StoreKind::Postgres => "docs/operations/postgres.md",
+        });
+        let (_, below) = page.split_once(&format!("\n### {heading}")).expect("the heading");
+        below.split("\n#").take(1).collect()
+    }
+
+    /// Runs commands, with this site's values for the page's placeholders.
+    fn shell(&mut self, script: &str) {
+        let script = script.replace("/backups", "${BACKUPS}").replace("DIR", "${DIR}");
+        let mut shell = Command::new("sh");
+        shell.env("BACKUPS", self.backups.path()).env("TOKEN", ADMIN_TOKEN).env("no_proxy", "*");
+        let script = match self.kind {
+            StoreKind::Embedded => {
+                shell.env("DIR", self.store.directory().expect("embedded").join("store"));
+                script.replace("${DIR}${BACKUPS}", "${DIR}/backups")
+            }
+            StoreKind::Redis => {
+                let server = self.store.server();
+                shell.env("DIR", server.dir());
+                // There is only one backup, with today's date.
+                let script = script.replace("2027-01-31-0400", "*");
+                script.replace("redis-cli", &format!("redis-cli -p {}", server.port()))
+            }
+            StoreKind::Postgres => {
+                let (name, arguments) = script.trim().split_once(' ').expect("a command");
+                format!(
+                    "{} {}",
+                    program(name).display(),
+                    arguments.replace("URL", &self.store.url())
+                )
+            }
+        };
+        let done = operator::run(shell.args(["-euc", &script]));
+        assert_eq!(done.code, Some(0), "{script}: {done:?}");
+    }
+
+    fn back_up(&mut self, gateway: &Gateway) {
+        let section = self.section("Make a backup");
+        let block = section.split("```").nth(1).expect("a block").trim_start_matches("sh");
+        self.shell(&block.replace("127.0.0.1:9900", &gateway.admin_address().to_string()));
+        if self.kind == StoreKind::Embedded {
+            self.shell("mv DIR/backups/monday /backups");
+        }
+    }
+
+    /// Takes the numbered steps, except stopping and starting the gateways. A step's command follows a colon.
+    fn restore(&mut self) {
+        let section = self.section("Restore");
+        for step in section.lines().filter(|line| line.starts_with(char::is_numeric)) {
+            if let Some((command, _)) =
+                step.split_once(": `").and_then(|(_, rest)| rest.split_once('`'))
+            {
+                self.shell(command);
+            } else if step.ends_with("then Redis.") {
+                self.store.server().kill();
+            } else if step.contains("Start Redis.") {
+                self.store.server().restart();
+                assert_ne!(self.store.cli(&["DBSIZE"]), "0");
+            }
+        }
+    }
+
+    fn empty(&mut self) {
+        match self.kind {
+            StoreKind::Embedded => self.shell("rm -r DIR/*"),
+            StoreKind::Redis => assert_eq!(self.store.cli(&["FLUSHALL"]), "OK"),
+            StoreKind::Postgres => drop(self.store.postgres().sql("TRUNCATE oncegate_store")),
+        }
+    }
+
+    async fn replays(&self, gateway: &Gateway) {
+        pay_when_possible(gateway, KEY).await.is_replay_of(self.first.is_fresh(201));
+        assert_eq!(self.upstream.runs(), 1);
+    }
+}
+
+/// An embedded store is one level down, so that what is put beside it is removed too.
+async fn launch(store: &Store, upstream: &Upstream) -> Gateway {
+    let url = store.url() + if store.directory().is_some() { "/store" } else { "" };
+    Launch::on_url(&url, Policy::payments(upstream)).start().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_store_is_restored_by_the_steps_of_its_page() {
+    for kind in [StoreKind::Embedded, StoreKind::Redis, StoreKind::Postgres] {
+        let (mut site, gateway) = Site::start(kind).await;
+        site.back_up(&gateway);
+        assert!(gateway.terminate().await.success());
+        site.empty();
+        site.restore();
+        let gateway = launch(&site.store, &site.upstream).await;
+        site.replays(&gateway).await;
+        match kind {
+            StoreKind::Embedded => until_status(&gateway, "a backup of about").await,
+            StoreKind::Redis | StoreKind::Postgres => {
+                assert!(gateway.status().await["store"]["at_start"].is_null())
+            }
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_shared_store_that_is_restored_under_a_gateway_replays_and_is_reported() {
+    for kind in [StoreKind::Redis, StoreKind::Postgres] {
+        let (mut site, gateway) = Site::start(kind).await;
+        site.back_up(&gateway);
+        until_next_heartbeat(&gateway).await;
+        site.restore();
+        until_status(&gateway, "runs again when it is retried").await;
+        site.replays(&gateway).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_emptied_shared_store_is_reported_by_a_running_and_by_a_starting_gateway() {
+    for kind in [StoreKind::Redis, StoreKind::Postgres] {
+        let (mut site, gateway) = Site::start(kind).await;
+        until_next_heartbeat(&gateway).await;
+        site.empty();
+        until_status(&gateway, "has lost all its records").await;
+        assert!(gateway.terminate().await.success());
+        site.empty();
+        until_status(&launch(&site.store, &site.upstream).await, "empty. If gateways have used it")
+            .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_embedded_store_that_is_restored_under_its_gateway_is_refused_until_it_is_back() {
+    let (mut site, gateway) = Site::start(StoreKind::Embedded).await;
+    site.back_up(&gateway);
+    site.restore();
+    gateway.send(payment("another")).await.is_problem(503, "store-unavailable", "same-key");
+    until_status(&gateway, DISPLACED).await;
+    site.shell("rm -r DIR; mv DIR.damaged DIR");
+    site.replays(&gateway).await;
+
+    site.shell("cp -aT /backups/monday DIR");
+    until_status(&gateway, DISPLACED).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_records_of_a_deleted_embedded_store_are_saved_by_a_backup() {
+    let (mut site, gateway) = Site::start(StoreKind::Embedded).await;
+    fs::remove_dir_all(site.store.directory().expect("embedded").join("store")).expect("removed");
+    until_status(&gateway, DISPLACED).await;
+    site.back_up(&gateway);
+    gateway.terminate().await;
+    site.restore();
+    site.replays(&launch(&site.store, &site.upstream).await).await;
+}
