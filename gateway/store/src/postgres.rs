@@ -117,15 +117,16 @@ impl PostgresStore {
             false => config.creation,
         };
         let schema = Schema::new(namespace.clone(), creation, database.timeout);
+        let next_version = Arc::new(AtomicI64::new(first_version.cast_signed()));
         let monitor = Arc::new(Monitor {
             database,
             requirements: Requirements { allow_volatile, durable },
             schema,
             pool: Arc::clone(&pool),
             clock: Arc::clone(&clock),
+            next_version: Arc::clone(&next_version),
             links: AtomicU64::new(0),
         });
-        let next_version = AtomicI64::new(first_version.cast_signed());
         let statements = Arc::new(Statements { namespace, pool, clock, next_version });
         let (mut tasks, watchers) = (JoinSet::new(), Arc::new(Watchers::default()));
         let table = Arc::new(Table::start(Arc::clone(&statements), &mut tasks));

@@ -3,8 +3,12 @@
 //! A primary and its standbys have one system identifier, and each promotion raises their timeline. A server below
 //! the highest timeline that was seen has been replaced, and lacks later records. Another system, as after an
 //! upgrade, counts from 1 again.
+//!
+//! Servers that were made from one image share their identifier too. But unlike a former primary, a logical copy
+//! has rows that this store wrote after the promotion: see [`OwnWrites`].
 
 use std::collections::HashMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -12,6 +16,7 @@ use oncegate_postgres::internal::{Database, Server};
 
 use super::checks::Facts;
 use super::connection::{Connection, Failure, column};
+use super::row::Kind;
 use crate::ErrorKind;
 
 /// How many systems are remembered. Beyond that, all are forgotten.
@@ -20,11 +25,18 @@ const TIMELINE: &str =
     "SELECT ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::bigint";
 const SYSTEM: &str = "SELECT system_identifier FROM pg_control_system()";
 
-/// Each is `None` on a standby, or if the server does not tell it.
-#[derive(Clone, Copy, Debug, Default)]
+/// Each is `None` on a standby, or if the server does not tell it. A logical copy has no timeline to compare.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Lineage {
     system: Option<i64>,
     timeline: Option<i64>,
+}
+
+/// The versions of the rows that this store has written since it turned to a timeline.
+#[derive(Clone, Default)]
+pub(super) struct OwnWrites {
+    lineage: Lineage,
+    versions: Range<i64>,
 }
 
 /// A server that has answered.
@@ -55,13 +67,48 @@ impl Candidate {
     }
 }
 
+impl OwnWrites {
+    /// Notes that writes went to this server when `next_version` was the next.
+    pub(super) fn note(&mut self, lineage: Lineage, next_version: i64) {
+        if lineage.timeline.is_some() && lineage != self.lineage {
+            (self.lineage, self.versions.start) = (lineage, next_version);
+        }
+        self.versions.end = next_version;
+    }
+
+    /// Whether a server on a lower timeline has one of them.
+    async fn are_copied_to(
+        &self,
+        lineage: Lineage,
+        connection: &mut Connection,
+        limit: Duration,
+    ) -> Result<bool, Failure> {
+        if lineage.system != self.lineage.system || lineage.timeline >= self.lineage.timeline {
+            return Ok(false);
+        }
+        let Range { start, end } = self.versions;
+        let [heartbeat, metadata] =
+            [Kind::Heartbeat, Kind::Metadata].map(|kind| char::from(kind.code().cast_unsigned()));
+        let sql = format!(
+            "SELECT version FROM oncegate_store WHERE kind IN ('{heartbeat}', '{metadata}') \
+             AND version >= {start} AND version < {end} LIMIT 1"
+        );
+        Ok(number(connection, limit, &sql).await?.is_some())
+    }
+}
+
 impl Survey {
     /// Asks all servers at once, each on a new connection. `known` has the start time of the server in use, which
     /// is not asked for its lineage again: one that refuses would log an error each time.
-    pub(super) async fn take(database: Database, known: Option<(String, Lineage)>) -> Self {
+    pub(super) async fn take(
+        database: Database,
+        known: Option<(String, Lineage)>,
+        own: OwnWrites,
+    ) -> Self {
         let servers = &database.connection.servers;
         let answers =
-            join_all(servers.iter().map(|server| ask(&database, server, known.as_ref()))).await;
+            join_all(servers.iter().map(|server| ask(&database, server, known.as_ref(), &own)))
+                .await;
         let mut survey = Self { candidates: Vec::new(), failures: Vec::new() };
         for (server, answer) in servers.iter().zip(answers) {
             match answer {
@@ -179,9 +226,10 @@ async fn ask(
     database: &Database,
     server: &Server,
     known: Option<&(String, Lineage)>,
+    own: &OwnWrites,
 ) -> Result<Candidate, Failure> {
     let (mut connection, facts) = connect(database, server).await?;
-    let lineage = match known {
+    let mut lineage = match known {
         _ if facts.is_standby => Lineage::default(),
         Some((started, lineage)) if *started == facts.started => *lineage,
         Some(_) | None => Lineage {
@@ -189,6 +237,11 @@ async fn ask(
             timeline: number(&mut connection, database.timeout, TIMELINE).await?,
         },
     };
+    if lineage.timeline.is_some()
+        && own.are_copied_to(lineage, &mut connection, database.timeout).await?
+    {
+        lineage.timeline = None;
+    }
     Ok(Candidate { server: server.clone(), connection, facts, lineage })
 }
 

@@ -5,7 +5,7 @@
 //! the database. So the monitor also asks all servers on new connections, every few seconds.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use super::checks::{Facts, Requirements};
 use super::clock::DatabaseClock;
 use super::connection::Failure;
-use super::discovery::{Candidate, Lineage, Survey, Timelines, connect};
+use super::discovery::{Candidate, Lineage, OwnWrites, Survey, Timelines, connect};
 use super::pool::{CHECK_EVERY, Link, Pool};
 use super::schema::Schema;
 use super::stalls::Writers;
@@ -34,6 +34,8 @@ pub(super) struct Monitor {
     pub(super) schema: Schema,
     pub(super) pool: Arc<Pool>,
     pub(super) clock: Arc<DatabaseClock>,
+    /// That of the next write.
+    pub(super) next_version: Arc<AtomicI64>,
     /// How many links have been in use.
     pub(super) links: AtomicU64,
 }
@@ -43,6 +45,7 @@ pub(super) struct Monitor {
 struct Past {
     timelines: Timelines,
     last: Lineage,
+    own_writes: OwnWrites,
     was_synchronous: bool,
 }
 
@@ -77,8 +80,9 @@ impl Monitor {
     /// Uses the best server, and then each better one. Returns why that has ended.
     async fn serve(&self, past: &mut Past) -> String {
         past.timelines.forget_unidentified();
-        let mut next =
-            Survey::take(self.database.clone(), None).await.best(past.last, &mut past.timelines);
+        let mut next = Survey::take(self.database.clone(), None, past.own_writes.clone())
+            .await
+            .best(past.last, &mut past.timelines);
         loop {
             match next {
                 Ok(candidate) => next = self.follow(candidate, past).await,
@@ -95,7 +99,12 @@ impl Monitor {
         let (mut survey, mut second_primary) = (None::<Survey>, None);
         let mut second_table = self.schema.second_table_warning(&mut current.connection).await;
         loop {
+            let next_version = self.next_version.load(Ordering::Relaxed);
             self.inspect(&mut current, &link, &mut writers).await?;
+            // Before that, writes still take the former link.
+            if reported.is_some() {
+                past.own_writes.note(current.lineage, next_version);
+            }
             if let Some(survey) = survey.take() {
                 second_primary = survey.second_primary_warning(&current);
                 if let Some(successor) = survey.successor(&current, &mut past.timelines) {
@@ -138,7 +147,11 @@ impl Monitor {
             let gap = if refuses_writes { CHECK_EVERY } else { SURVEY_EVERY };
             if surveys.is_empty() && surveyed.elapsed() >= gap {
                 let known = (facts.started.clone(), current.lineage);
-                surveys.spawn(Survey::take(self.database.clone(), Some(known)));
+                surveys.spawn(Survey::take(
+                    self.database.clone(),
+                    Some(known),
+                    past.own_writes.clone(),
+                ));
                 surveyed = Instant::now();
             }
             sleep(CHECK_GAP_MIN).await;

@@ -51,7 +51,7 @@ pub(super) struct Statements {
     pub(super) pool: Arc<Pool>,
     pub(super) clock: Arc<DatabaseClock>,
     /// Begins at a random number, so that gateways do not share versions.
-    pub(super) next_version: AtomicI64,
+    pub(super) next_version: Arc<AtomicI64>,
 }
 
 impl Statements {

@@ -133,6 +133,8 @@ async fn the_store_follows_a_promotion_and_never_returns_to_the_former_primary()
     drop(open(config(&old)).await);
     let mut new = Postgres::standby(old.port(), Port::reserve());
     let store = open(config_of(&both(&old, &new))).await;
+    until_warned(&store, "asynchronous").await;
+    store.sign("gateway", 1).await.expect("signed");
     // The old primary goes on confirming writes.
     new.sql("SELECT pg_promote()");
     until_warned(
@@ -141,7 +143,7 @@ async fn the_store_follows_a_promotion_and_never_returns_to_the_former_primary()
     )
     .await;
     pay(&store, 1).await;
-    assert_eq!(old.sql("SELECT count(*) FROM oncegate_store"), "0");
+    assert_eq!(old.sql("SELECT count(*) FROM oncegate_store WHERE kind = 'r'"), "0");
     new.kill();
     until_refused(&store, "is a former primary").await;
     new.restart().await;
@@ -170,6 +172,23 @@ async fn another_system_is_followed_although_its_timeline_is_lower() {
     upgraded.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'oncegate'");
     until("a reconnect", async || (store.reconnects() > before).then_some(())).await;
     assert!(until("a read", async || store.peek(&id(2)).await.ok()).await.is_some());
+}
+
+#[tokio::test]
+async fn a_logical_copy_is_followed_although_it_was_made_from_the_same_image() {
+    let (first, copy) = (Postgres::with_settings(&[]), Postgres::with_settings(&[]));
+    let promoted = Postgres::standby(first.port(), Port::reserve());
+    promoted.sql("SELECT pg_promote()");
+    let store = open(config_of(&both(&promoted, &copy))).await;
+    until_warned(&store, "a second primary").await;
+    store.sign("gateway", 1).await.expect("signed");
+    copy.sql(&promoted.dump());
+    promoted.set("default_transaction_read_only", "on").await;
+    until("a write to the copy", async || {
+        store.reserve(&id(1), reserve(1)).await.ok()?;
+        (copy.sql("SELECT count(*) FROM oncegate_store") == "2").then_some(())
+    })
+    .await;
 }
 
 #[tokio::test]
