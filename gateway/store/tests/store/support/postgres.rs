@@ -7,11 +7,12 @@ use futures::future::BoxFuture;
 use oncegate_core::Identity;
 use oncegate_postgres::internal::{ConnectionString, Database, DatabaseFields};
 use oncegate_store::conformance::Subject;
-use oncegate_store::internal::{PostgresConfig, PostgresStore};
+use oncegate_store::internal::{PostgresConfig, PostgresStore, TableCreation};
 use oncegate_store::{Clock, Store};
 use oncegate_test_support::postgres::Postgres;
 use oncegate_test_support::wait::until;
 
+use super::calls::{finish, id, proceed};
 use super::{NAMESPACE, TIMEOUT};
 
 pub(crate) struct OnPostgres {
@@ -63,7 +64,7 @@ pub(crate) fn config_with(url: &str, fields: DatabaseFields) -> PostgresConfig {
         namespace: NAMESPACE.to_owned(),
         allow_volatile: false,
         durable: false,
-        creates_table: true,
+        creation: TableCreation::UnlessElsewhere,
         clock: Clock::wall(),
     }
 }
@@ -102,4 +103,14 @@ pub(crate) async fn until_warned(store: &PostgresStore, text: &str) {
     let has_it =
         async || store.health().warnings.iter().any(|one| one.contains(text)).then_some(());
     until(text, has_it).await;
+}
+
+pub(crate) async fn until_refused(store: &PostgresStore, text: &str) {
+    until(text, async || store.health().problem.filter(|why| why.contains(text))).await;
+}
+
+/// Finishes a key with the answer `paid`.
+pub(crate) async fn pay(store: &PostgresStore, key: u64) {
+    let claim = proceed(store, &id(key), 1).await;
+    store.finish(&id(key), finish(claim, b"paid")).await.expect("stored");
 }
