@@ -14,7 +14,7 @@ use crate::settle::{Meaning, SettleTable};
 pub use crate::starter::setup::*;
 pub use crate::store_address::{postgres_database, released_store_address, store_address};
 pub use crate::store_section::any_store_section as store_section;
-pub use crate::store_url::{PostgresAddress, StoreAddress, is_postgres};
+pub use crate::store_url::{PostgresAddress, StoreAddress, is_embedded_store, is_postgres};
 pub use crate::upstream_options::UpstreamOptions;
 
 /// The further settings of one of the policy's routes.

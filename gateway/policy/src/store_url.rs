@@ -1,6 +1,6 @@
 //! Parses `store.url`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use oncegate_config::form::Form;
 use oncegate_config::reader::{Node, Read};
@@ -71,6 +71,11 @@ impl StoreAddress {
             }
         }
     }
+}
+
+/// Whether a directory holds an embedded store. Every such store has the file `format`.
+pub fn is_embedded_store(directory: &Path) -> bool {
+    directory.join("format").exists()
 }
 
 impl Read for StoreAddress {

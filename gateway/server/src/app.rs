@@ -1,6 +1,7 @@
 //! Start-up and shutdown: puts the parts together, and opens and closes the sockets.
 
 mod background;
+mod last_store;
 mod postgres;
 pub(crate) mod reload;
 mod signals;
@@ -23,9 +24,10 @@ use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 use self::background::SHUTDOWN_TIMEOUT;
+use self::last_store::find_store;
 use self::reload::{Reloader, WatchedFiles};
 pub use self::signals::{Interrupted, Signals, ask_to_stop};
-use self::store::{NEW_STORE, OpenStore, open_store, sealed};
+use self::store::{NEW_STORE, OpenStore, sealed};
 pub use self::store::{open_any_side, open_side, review_start};
 use crate::admin;
 use crate::admin::port::{AdminPort, AdminSocket};
@@ -83,12 +85,14 @@ impl App {
             watched.watcher.watch(files).context("the policy's files cannot be watched")?;
         }
         let generation = signals.interrupt(Generation::first(&host, loaded)).await??;
-        let OpenStore { store, embedded, credential_files, is_new } =
-            signals.interrupt(open_store((&settings.store, &address), true, &cores)).await??;
+        let policy = watched.as_ref().map(|watched| watched.source.path.as_path());
+        let (OpenStore { store, place, embedded, credential_files, is_new }, store_warning) =
+            signals.interrupt(find_store((&settings.store, &address), policy, &cores)).await??;
         let token = admin_token(&settings, &credential_files)?;
         let (store, switch) = sealed(store, &settings.sealing, settings.store.compress)?;
         let mut gateway = Gateway::new(store, generation, &settings);
         gateway.credential_files = credential_files;
+        (gateway.store_place, gateway.store_warning) = (place, store_warning);
         gateway.access_log = access_log(&settings, &gateway).context("listener.access_log")?;
         gateway.traces = Traces::of_environment(gateway.metrics.telemetry_dropped.of(["spans"]))?;
         gateway.drain_began = admin_port.closing.clone();

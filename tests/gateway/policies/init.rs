@@ -34,17 +34,18 @@ async fn serve(upstream: &str, options: &str) -> (Gateway, TempDir) {
     (start(directory.path()).await, directory)
 }
 
-/// Starts the policy of this directory, from another working directory.
+/// Starts the policy of this directory, from there.
 async fn start(directory: &Path) -> Gateway {
     let launch = Launch::on_url("", "")
         .config_directory(directory)
+        .working_directory(directory)
         .env("ONCEGATE_LISTENER__ADDRESS", "127.0.0.1:0")
         .env("ONCEGATE_ADMIN__ADDRESS", "127.0.0.1:0");
     launch.start().await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn records_survive_a_start_from_another_folder_and_a_replaced_policy() {
+async fn records_survive_a_replaced_policy() {
     let upstream = Upstream::start().await;
     let options = "--api forms,json --caller authorization,cookie:id";
     let (gateway, directory) = serve(&upstream.url(), options).await;
@@ -57,23 +58,11 @@ async fn records_survive_a_start_from_another_folder_and_a_replaced_policy() {
 
     let line = format!("init --force --upstream {} {options}", upstream.url());
     let replaced = oncegate_in(directory.path(), &line);
-    assert!(replaced.out.contains("[store], [sealing], [sealing_keys]"), "{replaced:?}");
+    assert!(replaced.out.contains("[sealing], [sealing_keys]"), "{replaced:?}");
     let gateway = start(directory.path()).await;
     gateway.send(pay()).await.is_replay_of(&first);
     assert_eq!(upstream.runs(), 1);
     assert!(!gateway.printed().contains("NEW STORE") && !gateway.log().contains("new store"));
-}
-
-/// If both files are served together, the store of the later one wins.
-#[test]
-fn a_new_file_names_the_store_of_the_policies_beside_it() {
-    let directory = tempfile::tempdir().expect("a directory");
-    fs::write(directory.path().join("a.yaml"), "store: { url: 'redis://127.0.0.1:9' }")
-        .expect("written");
-    let written = oncegate_in(directory.path(), &format!("init {UPSTREAM} --api webhooks"));
-    assert_eq!(written.code, Some(0), "{written:?}");
-    let policy = fs::read_to_string(directory.path().join("oncegate.toml")).expect("a file");
-    assert!(policy.contains("[store]\nurl = \"redis://127.0.0.1:9\"\n"), "{policy}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -261,11 +250,9 @@ fn on_a_terminal_init_asks_until_each_answer_is_valid() {
     assert_eq!(asked.code, Some(0), "{asked:?}");
     assert!(asked.out.contains("--upstream: must be") && asked.out.contains("--caller: must be"));
     assert!(asked.out.contains("\n  forms "), "the question lists the recipes: {asked:?}");
-    // A printed policy differs only in that it names no store.
     let options = "init --upstream localhost:81 --api json --caller header:X-Api-Key -o -";
     let printed = oncegate_in(directory.path(), options).out;
-    let (routes, _) = printed.split_once("# Set store.url").expect("a note");
-    assert!(fs::read_to_string(&file).expect("a file").starts_with(routes), "{printed}");
+    assert_eq!(fs::read_to_string(&file).expect("a file"), printed);
 }
 
 /// Containers and services often have no `USER`.

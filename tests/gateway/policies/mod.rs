@@ -9,6 +9,7 @@ mod openapi;
 mod reload;
 mod restart;
 mod shadow;
+mod working_directory;
 
 use std::path::Path;
 

@@ -37,6 +37,7 @@ pub struct Launch {
     environment: Vec<(String, String)>,
     /// A directory that the test itself fills, instead of one file that the harness writes.
     config: Option<PathBuf>,
+    working_directory: Option<PathBuf>,
     /// A socket to listen on, as a service manager hands it over.
     socket: Option<OwnedFd>,
     /// More of its command line.
@@ -61,6 +62,7 @@ impl Launch {
             namespace: "test".to_owned(),
             environment: Vec::new(),
             config: None,
+            working_directory: None,
             socket: None,
             arguments: Vec::new(),
             patience: PATIENCE,
@@ -108,6 +110,12 @@ impl Launch {
     /// Reads this directory, which the test fills and changes itself.
     pub fn config_directory(mut self, directory: &Path) -> Self {
         self.config = Some(directory.to_owned());
+        self
+    }
+
+    /// Starts it from this directory.
+    pub fn working_directory(mut self, directory: &Path) -> Self {
+        self.working_directory = Some(directory.to_owned());
         self
     }
 
@@ -166,6 +174,9 @@ impl Launch {
         }
         command.args(["serve", "--config"]).arg(&config).args(self.arguments);
         command.envs(cache).envs(self.environment);
+        if let Some(directory) = self.working_directory {
+            command.current_dir(directory);
+        }
         let stdio =
             [self.socket.map_or(Stdio::null(), Stdio::from), Stdio::piped(), Stdio::piped()];
         let mut child =
@@ -473,7 +484,7 @@ pub fn replace_file(path: &Path, content: &[u8]) {
 /// The binary: `ONCEGATE_BIN`, or the one beside this test in the target directory.
 pub fn binary() -> PathBuf {
     let path = match env::var_os("ONCEGATE_BIN") {
-        Some(path) => PathBuf::from(path),
+        Some(path) => std::path::absolute(path).expect("ONCEGATE_BIN is a path"),
         None => beside_us().join("oncegate"),
     };
     assert!(

@@ -14,7 +14,9 @@ use base64::Engine as _;
 use clap::Args;
 use oncegate_config::bounded;
 use oncegate_config::terminal::{output, print_stderr};
-use oncegate_policy::internal::{Setup, first_policy, needs_caller, store_of_directory};
+use oncegate_policy::internal::{
+    Setup, first_policy, has_policies, is_embedded_store, needs_caller,
+};
 use oncegate_policy::load::FILE_BYTES_MAX;
 use oncegate_policy::starter::{Api, Caller, Kind, Starter, Write, parse_sender, parse_upstream};
 
@@ -95,10 +97,9 @@ pub(super) fn run(init: &Init) -> Result<(), Failure> {
         return Err(Failure::Invalid(format!("{}: {rule}", file.display())));
     }
     let (starter, mut setup) = answers(init, can_ask)?;
-    // Nobody knows on which machine a printed policy will run, so it names no store.
     if !is_printed {
         setup.replaced = read_replaced(file)?;
-        setup.store = Some(store(file, exists)?);
+        setup.store = store_without_policy(file);
     }
     let mut key = [0; 32];
     getrandom::fill(&mut key).map_err(|error| anyhow::anyhow!("no random numbers: {error}"))?;
@@ -119,21 +120,16 @@ fn read_replaced(file: &Path) -> anyhow::Result<Option<String>> {
     text.with_context(|| format!("{} cannot be read, and is unchanged", file.display()))
 }
 
-/// The URL of the store for a policy in this file. It does not depend on the working directory.
-fn store(file: &Path, is_replaced: bool) -> Result<String, Failure> {
-    let file = std::path::absolute(file).context("the working directory cannot be read")?;
-    let folder = file.parent().unwrap_or(&file);
-    if let Some(url) = store_of_directory(folder) {
-        return Ok(url);
-    }
-    // A replaced policy that names no store has kept its records in the working directory.
-    let data = match is_replaced && Path::new(DATA).is_dir() {
-        true => std::path::absolute(DATA)?,
-        false => folder.join(DATA),
-    };
-    let rule = "--output: must be in a folder whose path is valid UTF-8";
-    let data = data.to_str().ok_or_else(|| Failure::Invalid(rule.to_owned()))?;
-    Ok(format!("embedded:{data}"))
+/// The URL of a store beside this file whose policy was removed. `init` of 0.4.0 has put its stores there.
+///
+/// Otherwise a new policy names no store: it may be copied to another machine, join other files, or be one of
+/// many deployments with the same working directory.
+fn store_without_policy(file: &Path) -> Option<String> {
+    let folder = std::path::absolute(file).ok()?.parent()?.canonicalize().ok()?;
+    let (beside, here) = (folder.join(DATA), std::path::absolute(DATA).ok()?);
+    let is_only_store = is_embedded_store(&beside) && (here == beside || !is_embedded_store(&here));
+    let url = format!("embedded:{}", beside.to_str()?);
+    (is_only_store && !has_policies(&folder)).then_some(url)
 }
 
 fn answers(init: &Init, can_ask: bool) -> Result<(Starter, Setup), Failure> {

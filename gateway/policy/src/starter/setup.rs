@@ -52,13 +52,11 @@ pub fn needs_caller(api: &Api) -> bool {
     api.parts.iter().any(|part| part.recipe.asks_for_caller())
 }
 
-/// The `store.url` that the policy files of a directory set. A new file must name the same store: if
-/// they are served together, the last one wins.
-pub fn store_of_directory(directory: &Path) -> Option<String> {
-    read_consistently(directory).into_iter().rev().find_map(|(path, text)| {
-        let dict = parse(&path, &text.ok()?).ok()?;
-        Some(dict.get("store")?.find_ref("url")?.as_str()?.to_owned())
-    })
+/// Whether a file in this directory has routes or a store.
+pub fn has_policies(directory: &Path) -> bool {
+    let files = read_consistently(directory).into_iter();
+    let mut parsed = files.filter_map(|(path, text)| parse(&path, &text.ok()?).ok());
+    parsed.any(|dict| dict.contains_key("route") || dict.contains_key("store"))
 }
 
 /// `sealing_key` is 32 random bytes in base64. It is used only if the replaced file had no sealing.
@@ -84,8 +82,8 @@ pub fn first_policy(
              [store]\nurl = {}\n",
             quoted(url)
         ),
-        None => "\n# Set store.url. Without it the records are in ./data, and a start from another folder does\n\
-                 # not find them: retries of earlier requests then run again.\n"
+        None => "\n# The records of what has run are in ./data, in the folder from which the gateway is started.\n\
+                 # store.url names another store. With an empty one, retries of earlier requests run again.\n"
             .to_owned(),
     };
     let mut sealing = match stores_cookies {

@@ -55,6 +55,8 @@ pub(super) async fn show(State(gateway): State<Arc<Gateway>>) -> Json<Value> {
         .into_iter()
         .map(|(name, plugin)| json!({ "name": name, "sha256": plugin.digest_hex() }))
         .collect();
+    let mut own_warnings = gateway.credential_files.problems();
+    own_warnings.extend(gateway.store_warning.clone());
     Json(json!({
         "version": env!("CARGO_PKG_VERSION"),
         "process": { "id": std::process::id(), "since": format_time(process::started()) },
@@ -68,7 +70,7 @@ pub(super) async fn show(State(gateway): State<Arc<Gateway>>) -> Json<Value> {
             "problem": health.problem,
             "warnings": warnings,
         },
-        "warnings": gateway.credential_files.problems(),
+        "warnings": own_warnings,
         "route_warnings": level::warnings(&gateway, &generation),
         "last_reload": gateway.last_reload().as_ref().map(report_json),
         "routes": routes,

@@ -6,7 +6,9 @@ use std::time::{Duration, SystemTime};
 use anyhow::Context as _;
 use oncegate_config::bounded::{self, DOCUMENT_BYTES_MAX};
 use oncegate_config::secret::read_secret_file;
-use oncegate_policy::internal::{StoreAddress, released_store_address, store_address};
+use oncegate_policy::internal::{
+    StoreAddress, is_embedded_store, released_store_address, store_address,
+};
 use oncegate_policy::{Sealing, Secret, Settings, settings};
 use oncegate_store::{
     EmbeddedOptions, EmbeddedStore, Health, Keyring, KeyringError, RawStore, RedisConfig,
@@ -32,6 +34,8 @@ pub(super) const NEW_STORE: &str = "It is empty. If this is not the first start,
 
 pub(super) struct OpenStore {
     pub(super) store: Arc<dyn RawStore>,
+    /// Its address, for operators.
+    pub(super) place: String,
     /// The same store, for backups.
     pub(super) embedded: Option<Arc<EmbeddedStore>>,
     /// The files with its passwords.
@@ -47,24 +51,24 @@ pub(super) async fn open_store(
     cores: &[Handle],
 ) -> anyhow::Result<OpenStore> {
     let credential_files = CredentialFiles::default();
-    tracing::info!(store = address.place(), "records are kept here");
+    let place = address.place();
+    tracing::info!(store = place, "records are kept here");
     match address {
         StoreAddress::Embedded(path) => {
-            // Every embedded store has this file.
-            let is_new = !path.join("format").exists();
+            let is_new = !is_embedded_store(path);
             let opened = EmbeddedStore::open(path, EmbeddedOptions::default()).await;
             let opened =
                 opened.with_context(|| format!("store.url: embedded:{}", path.display()))?;
             if is_new {
-                tracing::warn!(store = address.place(), "a new store was created. {NEW_STORE}");
+                tracing::warn!(store = place, "a new store was created. {NEW_STORE}");
             }
             let store = Arc::new(opened);
-            Ok(OpenStore { embedded: Some(store.clone()), store, credential_files, is_new })
+            Ok(OpenStore { embedded: Some(store.clone()), store, place, credential_files, is_new })
         }
         StoreAddress::Postgres(address) => {
             let store = Arc::new(postgres::open(address, store, creates).await?);
             report(&store.health());
-            Ok(OpenStore { store, embedded: None, credential_files, is_new: false })
+            Ok(OpenStore { store, place, embedded: None, credential_files, is_new: false })
         }
         StoreAddress::Redis(url) => {
             let ca_pem = match &store.ca_file {
@@ -109,6 +113,7 @@ pub(super) async fn open_store(
             report(&redis.ready(CONNECT_TIMEOUT * 2).await);
             Ok(OpenStore {
                 store: Arc::new(redis),
+                place,
                 embedded: None,
                 credential_files,
                 is_new: false,
@@ -155,6 +160,10 @@ pub async fn review_start(
     settings: &Settings,
 ) -> anyhow::Result<Option<Review>> {
     let address = store_address(&settings.store, &after.policy);
+    // If this created the store, the next start would not say that it is new.
+    if matches!(&address, StoreAddress::Embedded(path) if !path.exists()) {
+        return Ok(None);
+    }
     let opened = open_store((&settings.store, &address), true, &[]).await?;
     let store = MeteredStore::new(opened.store, &Metrics::new());
     let health = store.health();

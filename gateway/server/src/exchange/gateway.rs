@@ -87,6 +87,8 @@ pub(crate) struct Gateway {
     pub(crate) credential_files: CredentialFiles,
     /// The store's address, for operators.
     pub(crate) store_place: String,
+    /// Why the records of earlier starts may be in another store.
+    pub(crate) store_warning: Option<String>,
     /// Part of every identity, so that separate installations can share a store.
     pub(crate) namespace: String,
     pub(crate) overload: Overload,
@@ -167,6 +169,7 @@ impl Gateway {
             probes: ProbeTable::default(),
             credential_files: CredentialFiles::default(),
             store_place: address.place(),
+            store_warning: None,
             overload: Overload::new(&settings.overload),
             resends: ResendBudget::default(),
             answer_pool: BlockingPool::default(),

@@ -122,12 +122,12 @@ impl Place<'_> {
     async fn start_gateway(&self) -> io::Result<Gateway> {
         let mut launch = Launch::on_url("", "")
             .config_directory(&self.policy())
+            .env("ONCEGATE_STORE__URL", &self.fill("embedded:{dir}/data"))
             .env("ONCEGATE_LISTENER__ADDRESS", "127.0.0.1:0")
             .env("ONCEGATE_ADMIN__ADDRESS", "127.0.0.1:0")
             // The default is too short for a debug build on a busy machine.
             .env("ONCEGATE_PLUGIN_LIMITS__WALL_TIME", "3s");
         let mut policy = if std::env::var_os(FROM_FILES).is_some() {
-            launch = launch.env("ONCEGATE_STORE__URL", &self.fill("embedded:{dir}/data"));
             self.recipe_from_file()?
         } else {
             self.recipe_from_init()?

@@ -25,9 +25,10 @@ pub(super) fn print(
     if !policy.kept.is_empty() {
         writeln!(out, "It has [{}] of the file that it replaced.", policy.kept.join("], ["))?;
     }
-    if let Some(store) = &policy.store {
-        writeln!(out, "The records are kept in {store}")?;
-    }
+    let store = policy.store.as_deref().unwrap_or(
+        "./data, in the folder from which you start the gateway, unless store.url is set.",
+    );
+    writeln!(out, "The records are kept in {store}")?;
     if policy.has_secret {
         writeln!(
             out,

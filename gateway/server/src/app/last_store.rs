@@ -1,0 +1,147 @@
+//! Notices a start on the wrong embedded store: from another folder, or with a `store.url` that is mistyped or
+//! missing. Retries of earlier requests would run again, and an empty store cannot tell.
+//!
+//! So a hidden file beside the policy names its last store. If that lies beside or above the policy, the two
+//! belong together, and a start from another folder uses it. Any other start gets the store that its settings
+//! name, and a warning: a script may start one policy in a new folder each time, to get an empty store.
+//!
+//! The file has an absolute path. So a copy of the folder in an image does not draw the records away from
+//! the container's volume.
+
+use std::ffi::OsStr;
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+
+use oncegate_config::bounded;
+use oncegate_policy::internal::{StoreAddress, is_embedded_store};
+use oncegate_policy::settings;
+use tokio::runtime::Handle;
+
+use super::store::{OpenStore, open_store};
+
+const FILE_BYTES_MAX: u64 = 8 << 10;
+
+/// Opens the store of a gateway that starts, with a warning if its records may be elsewhere. `policy` is the
+/// served file or directory.
+pub(super) async fn find_store(
+    (settings, address): (&settings::Store, &StoreAddress),
+    policy: Option<&Path>,
+    cores: &[Handle],
+) -> anyhow::Result<(OpenStore, Option<String>)> {
+    let relative = match address {
+        StoreAddress::Embedded(path) => Some(path.as_path()).filter(|path| path.is_relative()),
+        StoreAddress::Redis(_) | StoreAddress::Postgres(_) => None,
+    };
+    let last = policy.and_then(LastStore::of);
+    if let Some(own) = last.as_ref().and_then(|last| last.near_policy(relative?)) {
+        match open_store((settings, &own), true, cores).await {
+            Ok(opened) => return Ok((opened, None)),
+            // Another gateway may have it open, or it may be another user's.
+            Err(error) => tracing::warn!(
+                error = format!("{error:#}"),
+                "the store that this policy used last cannot be opened"
+            ),
+        }
+    }
+    let opened = open_store((settings, address), true, cores).await?;
+    let warning = match &last {
+        Some(last) => last.review(relative, &opened),
+        None => without_file(relative, &opened),
+    };
+    if let Some(warning) = &warning {
+        tracing::warn!(warning, "store");
+    }
+    Ok((opened, warning))
+}
+
+struct LastStore {
+    /// The folder of the policy.
+    folder: PathBuf,
+    /// The hidden file.
+    file: PathBuf,
+    /// What the file holds: a [`StoreAddress::place`].
+    place: Option<String>,
+}
+
+impl LastStore {
+    fn of(policy: &Path) -> Option<Self> {
+        let policy = std::path::absolute(policy).ok()?;
+        let (folder, name) = match policy.is_dir() {
+            true => (policy.as_path(), OsStr::new("oncegate")),
+            false => (policy.parent()?, policy.file_stem()?),
+        };
+        let folder = folder.canonicalize().ok()?;
+        let file = folder.join(format!(".{}.last-store", name.display()));
+        let text = file.is_file().then(|| bounded::read_text(&file, FILE_BYTES_MAX).ok()).flatten();
+        let place = text.and_then(|text| Some(text.lines().next()?.to_owned()));
+        Some(Self { folder, file, place })
+    }
+
+    /// The last store, if the path names it from the policy's folder or from one above, and nothing from here.
+    fn near_policy(&self, relative: &Path) -> Option<StoreAddress> {
+        let last = directory(self.place.as_ref()?)?;
+        let is_near = self.folder.ancestors().any(|folder| folder.join(relative) == last);
+        // Even an empty folder was made for a store, such as the mount point of a volume.
+        (is_near && is_embedded_store(last) && !relative.exists())
+            .then(|| StoreAddress::Embedded(last.to_owned()))
+    }
+
+    /// Returns the warning for a start on this store, and writes the file.
+    fn review(&self, relative: Option<&Path>, opened: &OpenStore) -> Option<String> {
+        // Releases up to 0.4.0 write no such file, so a store beside the policy counts too.
+        let beside = || {
+            let place = StoreAddress::Embedded(self.folder.join(relative?)).place();
+            (opened.is_new && is_another_store(&place, relative?)).then_some(place)
+        };
+        let Some(last) = self.place.clone().or_else(beside) else {
+            return self.write(&opened.place).err().and_then(|_| without_file(relative, opened));
+        };
+        // The file then keeps the other store, so that each further start from this folder warns too.
+        let is_elsewhere = relative.is_some_and(|own| is_another_store(&last, own));
+        if !is_elsewhere && let Err(error) = self.write(&opened.place) {
+            tracing::debug!(%error, file = %self.file.display(), "the last store cannot be noted");
+        }
+        (is_elsewhere || opened.is_new).then(|| {
+            format!(
+                "earlier records of this policy were kept in {last}, but this gateway uses {}{}: retries of \
+                 earlier requests run again. Set `store.url` to the right store, with its whole path, and \
+                 restart",
+                if opened.is_new { "the new, empty store " } else { "" },
+                opened.place
+            )
+        })
+    }
+
+    fn write(&self, place: &str) -> io::Result<()> {
+        if self.place.as_deref() == Some(place) {
+            return Ok(());
+        }
+        // A new file, so that nothing is written through a link.
+        drop(fs::remove_file(&self.file));
+        File::create_new(&self.file)?.write_all(format!("{place}\n").as_bytes())
+    }
+}
+
+fn directory(place: &str) -> Option<&Path> {
+    place.strip_prefix("embedded:").map(Path::new)
+}
+
+/// Whether this place is not the embedded store `own`, and may still have records.
+fn is_another_store(place: &str, own: &Path) -> bool {
+    directory(place).is_none_or(|other| {
+        is_embedded_store(other) && other.canonicalize().ok() != own.canonicalize().ok()
+    })
+}
+
+/// The warning where there can be no hidden file, so that every start looks like the first.
+fn without_file(relative: Option<&Path>, opened: &OpenStore) -> Option<String> {
+    (opened.is_new && relative.is_some()).then(|| {
+        format!(
+            "this start has created the empty store {}, whose path depends on the working directory. If \
+             this is not the first start, retries of earlier requests run again: set `store.url` to the \
+             whole path of the earlier store, and restart",
+            opened.place
+        )
+    })
+}

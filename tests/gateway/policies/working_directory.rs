@@ -1,0 +1,172 @@
+//! Which embedded store a policy of `init` uses, when the policy or the working directory moves.
+
+use std::fs;
+use std::path::PathBuf;
+
+use oncegate_test_support::gateway::Launch;
+use oncegate_test_support::{Gateway, Request, Store, Upstream};
+use tempfile::TempDir;
+
+use super::init::oncegate_in;
+
+/// Folders by name, and one application.
+struct Machine {
+    root: TempDir,
+    upstream: Upstream,
+}
+
+impl Machine {
+    async fn new() -> Self {
+        Self { root: tempfile::tempdir().expect("a directory"), upstream: Upstream::start().await }
+    }
+
+    fn folder(&self, name: &str) -> PathBuf {
+        let folder = self.root.path().join(name);
+        fs::create_dir_all(&folder).expect("a folder");
+        folder
+    }
+
+    fn init(&self, folder: &str, options: &str) {
+        let line = format!("init --upstream {} --caller anyone {options}", self.upstream.url());
+        let written = oncegate_in(&self.folder(folder), &line);
+        assert_eq!(written.code, Some(0), "{written:?}");
+    }
+
+    async fn start(&self, policies: &str, from: &str) -> Gateway {
+        let launch = Launch::on_url("", "")
+            .config_directory(&self.folder(policies))
+            .working_directory(&self.folder(from))
+            .env("ONCEGATE_LISTENER__ADDRESS", "127.0.0.1:0")
+            .env("ONCEGATE_ADMIN__ADDRESS", "127.0.0.1:0");
+        launch.start().await
+    }
+
+    /// Starts a gateway, sends it the one payment, and stops it. Returns its warnings.
+    async fn pay(&self, policies: &str, from: &str) -> String {
+        let gateway = self.start(policies, from).await;
+        assert_eq!(gateway.send(Request::post("/pay").key("a")).await.status, 201);
+        let warnings = gateway.status().await["warnings"].to_string();
+        gateway.terminate().await;
+        warnings
+    }
+}
+
+const NONE: &str = "[]";
+
+#[tokio::test]
+async fn a_deployment_into_a_new_folder_keeps_the_store_of_the_working_directory() {
+    let machine = Machine::new().await;
+    for release in ["monday", "tuesday"] {
+        machine.init(release, "--api json");
+        assert_eq!(machine.pay(release, "state").await, NONE);
+    }
+    assert_eq!(machine.upstream.runs(), 1);
+}
+
+#[tokio::test]
+async fn a_second_file_leaves_the_store_of_a_served_folder_as_it_is() {
+    for settings in ["", "store: { url: 'embedded:records' }"] {
+        let machine = Machine::new().await;
+        machine.init("policies", "--api json");
+        let policies = machine.folder("policies");
+        // Each file of `init` defines the upstream `app`, and has a route for all paths.
+        let first = fs::read_to_string(policies.join("oncegate.toml")).expect("a file");
+        let first = first.replace(".app]", ".shop]").replace("\"app\"", "\"shop\"");
+        fs::write(policies.join("oncegate.toml"), first.replace("/{*rest}", "/pay"))
+            .expect("written");
+        fs::write(policies.join("settings.yaml"), settings).expect("written");
+        machine.pay("policies", "state").await;
+        machine.init("policies", "--api webhooks -o webhooks.toml");
+        assert_eq!(machine.pay("policies", "state").await, NONE);
+        assert_eq!(machine.upstream.runs(), 1);
+    }
+}
+
+#[tokio::test]
+async fn a_policy_that_was_started_in_its_folder_finds_its_records_from_anywhere() {
+    for policies in ["shop", "shop/policies"] {
+        let machine = Machine::new().await;
+        machine.init(policies, "--api json");
+        assert_eq!(machine.pay(policies, "shop").await, NONE);
+        let check = format!("check --config ../{policies} --against store");
+        assert_eq!(oncegate_in(&machine.folder("elsewhere"), &check).code, Some(0));
+        assert_eq!(machine.pay(policies, "elsewhere").await, NONE);
+        assert_eq!(machine.upstream.runs(), 1);
+    }
+}
+
+#[tokio::test]
+async fn each_start_on_another_store_names_the_first_one() {
+    let machine = Machine::new().await;
+    machine.init("policies", "--api json");
+    machine.pay("policies", "state").await;
+    for from in ["elsewhere", "elsewhere", "policies"] {
+        let warnings = machine.pay("policies", from).await;
+        assert!(warnings.contains("/state/data, but"), "{from}: {warnings}");
+    }
+    assert_eq!(machine.pay("policies", "state").await, NONE);
+}
+
+#[tokio::test]
+async fn a_second_gateway_in_another_folder_starts_with_a_warning() {
+    let machine = Machine::new().await;
+    machine.init("shop", "--api json");
+    let _first = machine.start("shop", "shop").await;
+    let warnings = machine.pay("shop", "elsewhere").await;
+    assert!(warnings.contains("/shop/data, but"), "{warnings}");
+}
+
+#[tokio::test]
+async fn a_folder_that_is_copied_with_its_store_leaves_the_records_on_the_volume() {
+    let machine = Machine::new().await;
+    machine.init("laptop", "--api json");
+    machine.pay("laptop", "laptop").await;
+    fs::rename(machine.folder("laptop"), machine.folder("image")).expect("moved");
+    let warnings = machine.pay("image", "volume").await;
+    assert!(warnings.contains("/volume/data: retries"), "{warnings}");
+}
+
+#[tokio::test]
+async fn a_new_store_is_named_if_nothing_can_be_written_beside_the_policy() {
+    let machine = Machine::new().await;
+    machine.init("policies", "--api json");
+    // Unlike permissions, this stops root too.
+    machine.folder("policies/.oncegate.last-store");
+    assert!(machine.pay("policies", "state").await.contains("has created the empty store"));
+    assert_eq!(machine.pay("policies", "state").await, NONE);
+}
+
+#[tokio::test]
+async fn the_store_that_init_of_0_4_0_named_is_kept_when_its_file_is_replaced_or_removed() {
+    let machine = Machine::new().await;
+    machine.init("shop", "--api json");
+    let (shop, file) = (machine.folder("shop"), machine.folder("shop").join("oncegate.toml"));
+    let store = format!("[store]\nurl = 'embedded:{}/data'\n", shop.display());
+    fs::write(&file, fs::read_to_string(&file).expect("a file") + &store).expect("written");
+    machine.pay("shop", "one").await;
+    machine.init("shop", "--api json --force");
+    machine.pay("shop", "two").await;
+    fs::remove_file(&file).expect("removed");
+    machine.init("three", "--api json -o ../shop/oncegate.toml");
+    machine.pay("shop", "three").await;
+    assert_eq!(machine.upstream.runs(), 1);
+}
+
+#[tokio::test]
+async fn a_store_url_that_is_mistyped_or_missing_is_named_with_the_last_store() {
+    let machine = Machine::new().await;
+    let (redis, embedded) = (Store::redis(), format!("embedded:{}", machine.folder("a").display()));
+    let setting = |url: &str| format!("store.url = '{url}'");
+    let mistyped = setting(&format!("{embedded}a"));
+    for (policies, last, now) in [("one", embedded, mistyped), ("two", redis.url(), String::new())]
+    {
+        machine.init(policies, "--api json");
+        let file = machine.folder(policies).join("store.toml");
+        fs::write(&file, setting(&last)).expect("written");
+        assert_eq!(machine.pay(policies, "state").await, NONE);
+        fs::write(&file, now).expect("written");
+        assert!(machine.pay(policies, "state").await.contains(&format!("{last}, but")));
+        fs::write(&file, setting(&last)).expect("written");
+        assert_eq!(machine.pay(policies, "state").await, NONE);
+    }
+}
