@@ -9,7 +9,7 @@ const HTML: &str = "text/html; charset=utf-8";
 const PROBLEM: &str = "application/problem+json";
 
 fn navigation(request: Request) -> Request {
-    request.header("Sec-Fetch-Mode", "navigate")
+    request.header("Sec-Fetch-Mode", "navigate").header("Accept", "text/html")
 }
 
 #[track_caller]
@@ -61,13 +61,17 @@ async fn a_page_has_the_headers_of_the_problem_and_allows_no_script() {
 }
 
 #[tokio::test]
-async fn only_a_navigation_gets_a_page() {
+async fn only_a_navigation_that_accepts_html_gets_a_page() {
     const JAVA: (&str, &str) = ("Accept", "text/html, image/gif, image/jpeg, */*; q=0.2");
     const BROWSER: (&str, &str) = ("Accept", "text/html,application/xhtml+xml,*/*;q=0.8");
+    const NAVIGATE: (&str, &str) = ("Sec-Fetch-Mode", "navigate");
     const UPGRADE: (&str, &str) = ("Upgrade-Insecure-Requests", "1");
     let world = World::payments(StoreKind::Embedded).await;
     for (headers, expected) in [
-        (&[("Sec-Fetch-Mode", "navigate")][..], HTML),
+        (&[NAVIGATE, BROWSER][..], HTML),
+        (&[NAVIGATE, ("Accept", "application/json")], PROBLEM),
+        (&[NAVIGATE, ("Accept", "*/*")], PROBLEM),
+        (&[NAVIGATE], PROBLEM),
         (&[UPGRADE, BROWSER], HTML),
         (&[JAVA], PROBLEM),
         (&[UPGRADE, ("Accept", "application/json")], PROBLEM),

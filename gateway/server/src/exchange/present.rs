@@ -79,11 +79,13 @@ pub(super) async fn present(
 }
 
 /// Browsers send `Sec-Fetch-Mode` only over HTTPS and to localhost. `Accept` alone proves nothing: Java's
-/// `HttpURLConnection` asks for `text/html` by default.
+/// `HttpURLConnection` asks for `text/html` by default. Neither do the other headers: a server may pass
+/// them on from its browser.
 fn is_navigation(headers: &HeaderMap) -> bool {
-    if let Some(mode) = headers.get(&SEC_FETCH_MODE) {
-        return mode == "navigate";
-    }
+    let navigates = match headers.get(&SEC_FETCH_MODE) {
+        Some(mode) => mode == "navigate",
+        None => headers.get(header::UPGRADE_INSECURE_REQUESTS).is_some_and(|value| value == "1"),
+    };
     let is_html = |range: &str| {
         range.split(';').next().is_some_and(|kind| kind.trim().eq_ignore_ascii_case("text/html"))
     };
@@ -91,8 +93,7 @@ fn is_navigation(headers: &HeaderMap) -> bool {
         let lines = headers.get_all(header::ACCEPT).iter().filter_map(|line| line.to_str().ok());
         lines.flat_map(|line| line.split(',')).any(is_html)
     };
-    headers.get(header::UPGRADE_INSECURE_REQUESTS).is_some_and(|value| value == "1")
-        && accepts_html()
+    navigates && accepts_html()
 }
 
 /// Whether the policy says how refusals look.
