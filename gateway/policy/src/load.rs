@@ -72,8 +72,7 @@ pub(crate) fn without_postgres(loaded: LoadedConfig) -> Result<LoadedConfig, Pro
 
 /// Validates a policy that the program has made, like a file.
 pub(crate) fn load_generated(dict: Dict, env: &Environment) -> Result<LoadedConfig, Problems> {
-    let sources = vec![SourceFile { place: Place::program(""), dict }];
-    assemble(Files { sources, complete: true, watched: Vec::new() }, env, Report::default())
+    assemble(Files::generated(dict), env, Report::default())
 }
 
 /// Loads the routes without the settings sections. This is for other programs that depend on a
@@ -88,7 +87,16 @@ pub fn load_policy_set(path: &Path) -> Result<PolicySet, Problems> {
 #[doc(hidden)]
 pub fn load_any_policy_set(path: &Path) -> Result<PolicySet, Problems> {
     let report = Report::default();
-    let Files { mut sources, complete, watched } = read_files(path, &report);
+    without_settings(read_files(path, &report), report)
+}
+
+/// The same for a policy that is in no file.
+pub(crate) fn generated_policy_set(dict: Dict) -> Result<PolicySet, Problems> {
+    without_settings(Files::generated(dict), Report::default())
+}
+
+fn without_settings(files: Files, report: Report) -> Result<PolicySet, Problems> {
+    let Files { mut sources, complete, watched } = files;
     let editions = edition::resolve(&mut sources, &Dict::new(), &report);
     let documents = read_documents(&sources, &report);
     policy_set(
@@ -105,6 +113,13 @@ struct Files {
     /// Whether every file could be read.
     complete: bool,
     watched: Vec<PathBuf>,
+}
+
+impl Files {
+    fn generated(dict: Dict) -> Self {
+        let sources = vec![SourceFile { place: Place::program(""), dict }];
+        Self { sources, complete: true, watched: Vec::new() }
+    }
 }
 
 fn read_files(path: &Path, report: &Report) -> Files {

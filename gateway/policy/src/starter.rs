@@ -8,6 +8,7 @@ mod answers;
 mod caller;
 mod edit;
 mod operations;
+mod overlap;
 mod recipe;
 mod routes;
 pub(crate) mod setup;

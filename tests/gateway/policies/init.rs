@@ -66,6 +66,66 @@ async fn records_survive_a_replaced_policy() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replaced_policy_that_made_keys_in_another_way_is_overlapped_also_at_the_next_time() {
+    const MODE: &str = "fingerprint = { mode = \"media-type\" }";
+    let call = r#"{"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {"name": "pay"}}"#;
+    for (api, today, before) in [
+        ("json", MODE, "fingerprint.mode = \"multipart\""),
+        ("json", MODE, ""),
+        ("mcp", "argument = \"/idempotency_key\", ", ""),
+    ] {
+        let (upstream, directory) =
+            (Upstream::start().await, tempfile::tempdir().expect("a directory"));
+        let (directory, file) = (directory.path(), directory.path().join("oncegate.toml"));
+        let line =
+            format!("init --force --upstream {} --api {api} --caller anyone", upstream.url());
+        upstream
+            .always(|_| Reply::status(200).json(r#"{"jsonrpc": "2.0", "id": 1, "result": {}}"#));
+        oncegate_in(directory, &line);
+        let policy = || fs::read_to_string(&file).expect("a file");
+        fs::write(&file, policy().replace(today, before)).expect("written");
+        let gateway = start(directory).await;
+        let first = gateway.send(Request::post("/mcp").key("a").json(call)).await;
+        gateway.terminate().await;
+
+        let replaced = oncegate_in(directory, &line);
+        assert!(replaced.out.contains("`overlap`") && replaced.err.is_empty(), "{replaced:?}");
+        let gateway = start(directory).await;
+        gateway.send(Request::post("/mcp").key("a").json(call)).await.is_replay_of(&first);
+        assert!(!gateway.log().contains("can run again"), "the overlap is too short");
+
+        let overlapped = policy();
+        oncegate_in(directory, &line);
+        assert_eq!(policy(), overlapped);
+        let (head, rest) = overlapped.split_once("until = \"").expect("an overlap");
+        fs::write(&file, format!("{head}until = \"2020{}", &rest[4..])).expect("written");
+        oncegate_in(directory, &line);
+        assert!(!policy().contains("overlap"), "{}", policy());
+    }
+}
+
+#[test]
+fn init_says_at_once_which_route_gets_no_overlap() {
+    for (before, after, warning) in [
+        ("json --caller anyone", "json --caller authorization", "`write` had another caller"),
+        ("json --caller anyone", "receipts --caller anyone", "`write` is not in the new file"),
+        ("webhooks", "webhooks --sender stripe", "`receive-webhook` needs an overlap"),
+    ] {
+        let directory = tempfile::tempdir().expect("a directory");
+        let [first, second] = [before, after].map(|api| {
+            oncegate_in(directory.path(), &format!("init --force {UPSTREAM} --api {api}"))
+        });
+        assert_eq!((first.err.as_str(), second.code), ("", Some(0)), "{second:?}");
+        assert!(
+            second.err.contains(warning) && second.err.contains("--against store"),
+            "{second:?}"
+        );
+        let policy = fs::read_to_string(directory.path().join("oncegate.toml")).expect("a file");
+        assert!(!policy.contains("overlap"), "{policy}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_printed_curl_command_is_fresh_and_then_replayed() {
     for options in [
         "--api json --caller authorization",

@@ -77,7 +77,8 @@ pub(super) struct Init {
     /// The policy file to write; `-` is standard output.
     #[arg(short, long, value_name = "FILE", default_value = DEFAULT_FILE)]
     output: PathBuf,
-    /// Replace the file if it exists. Its store, secrets and sealing keys are kept.
+    /// Replace the file if it exists. Its store, secrets and sealing keys are kept, and a route that
+    /// now makes keys in another way gets an overlap.
     #[arg(long)]
     force: bool,
 }

@@ -9,9 +9,10 @@ use oncegate_config::layers::Environment;
 use toml_edit::{DocumentMut, Item};
 
 use super::answers::{Api, Starter};
-use super::edit;
+pub use super::overlap::ReplacedKeys;
 pub use super::recipe::{RECIPES, Recipe};
 use super::routes::{self, Answers, Joined};
+use super::{edit, overlap};
 use crate::load::{LoadedConfig, load_generated};
 
 /// The sections that find or open stored records. With other ones, finished requests would run
@@ -37,10 +38,12 @@ pub struct Setup {
 pub struct FirstPolicy {
     /// In TOML.
     pub text: String,
-    /// The policy as a gateway reads it, without the kept sections.
+    /// The policy as a gateway reads it, without the kept sections and overlaps.
     pub loaded: LoadedConfig,
     /// The sections that it has from the replaced file.
     pub kept: Vec<&'static str>,
+    /// What becomes of the keys of that file.
+    pub keys: ReplacedKeys,
     /// The URL of the store that it names.
     pub store: Option<String>,
     /// Whether the text may hold a key or a password.
@@ -97,6 +100,11 @@ pub fn first_policy(
     };
     // Without the kept sections: they may need an environment that only the gateway has.
     let loaded = validate(&[text.as_str(), &store, &sealing].concat())?;
+    let is_valid = |text: &str| validate(&[text, &store, &sealing].concat()).is_ok();
+    let keys = match &setup.replaced {
+        Some(replaced) => overlap::add(&mut text, &loaded.policy, replaced, is_valid),
+        None => ReplacedKeys::default(),
+    };
 
     let mut sections = kept_sections(setup.replaced.as_deref().unwrap_or_default())?;
     let kept: Vec<&str> = sections.iter().map(|(name, _)| *name).collect();
@@ -117,7 +125,7 @@ pub fn first_policy(
     for (name, section) in sections {
         text += &format!("\n{}", edit::text_of(name, section).trim_start());
     }
-    Ok(FirstPolicy { text: text + &sealing, loaded, kept, store: store_url, has_secret })
+    Ok(FirstPolicy { text: text + &sealing, loaded, kept, keys, store: store_url, has_secret })
 }
 
 pub(super) fn join(starter: &Starter, setup: &Setup) -> Result<Joined, String> {

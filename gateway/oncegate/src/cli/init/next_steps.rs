@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
+use oncegate_config::terminal::print_stderr;
 use oncegate_policy::internal::{FirstPolicy, options};
 use oncegate_policy::starter::Starter;
 use oncegate_policy::{Component, Guard, Mode, PolicySet, Route};
@@ -24,6 +25,21 @@ pub(super) fn print(
     writeln!(out, "Wrote {config}.")?;
     if !policy.kept.is_empty() {
         writeln!(out, "It has [{}] of the file that it replaced.", policy.kept.join("], ["))?;
+    }
+    for operation in &policy.keys.overlaps {
+        writeln!(
+            out,
+            "The route `{operation}` has an `overlap`, so that it finds its earlier records."
+        )?;
+    }
+    if !policy.keys.problems.is_empty() {
+        print_stderr(format_args!(
+            "warning: {}.\n\
+             If the replaced file has served, its records may not be found, and the gateway can refuse the\n\
+             new one. This shows what to add (with the embedded store, stop the gateway first):\n\n  \
+             oncegate check --config {config} --against store\n",
+            policy.keys.problems.join("; ")
+        ));
     }
     let store = policy.store.as_deref().unwrap_or(
         "./data, in the folder from which you start the gateway, unless store.url is set.",
