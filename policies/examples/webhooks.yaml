@@ -4,7 +4,6 @@
 #   ONCEGATE_SECRETS__WEBHOOKS=whsec_…  ONCEGATE_SECRETS__GITHUB=…
 # Remove the plugin and the route of a sender that you do not have.
 #
-# `make reference` generates this file from policies/recipes/webhooks.toml and webhooks-github.toml.
 # For your own application, begin with `oncegate init`.
 
 edition: 2

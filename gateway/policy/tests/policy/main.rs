@@ -12,6 +12,7 @@ mod options;
 mod probes;
 mod quick;
 mod reference;
+mod released_examples;
 mod routes;
 mod settings;
 mod spellings;

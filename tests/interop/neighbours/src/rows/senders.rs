@@ -73,7 +73,7 @@ async fn fails_once() -> Score {
 /// The record of a delivery is short-lived there, since GitHub never sends one again by itself.
 async fn two_hooks() -> Score {
     let service = Upstream::start().await;
-    let changes = [("retention: 1m", "retention: 1s")];
+    let changes = [("retention: \"1m\"", "retention: 1s")];
     let guard = Guard::example(EXAMPLE, &service.url(), &changes).await;
     let id = sender::github(SECRET, "72d3162e-cc78-11e3-81ab-4c9367dc0958", BODY);
     let hooks = ["/github/ci", "/github/chat"].map(|path| delivery(&guard, path, &id));
@@ -92,8 +92,10 @@ async fn two_hooks() -> Score {
 /// The example keeps records for a week; here that is a second.
 async fn comes_late() -> Score {
     let service = Upstream::start().await;
-    let changes =
-        [("retention: 7d", "retention: 1s"), ("client_retries_for: 5d", "client_retries_for: 1s")];
+    let changes = [
+        ("retention: \"7d\"", "retention: 1s"),
+        ("client_retries_for: 5d", "client_retries_for: 1s"),
+    ];
     let guard = Guard::example(EXAMPLE, &service.url(), &changes).await;
     let event = message(&guard, "webhook", "msg_late");
     let first = event.send().await;
