@@ -59,7 +59,7 @@ plugins: setup-plugins ## rebuild the built-in plugins and the other generated f
 	@$(BUILT)/plugins
 
 upgrade-test: setup-upgrades build ## upgrade from each release and roll back; a part: RELEASE=0.2.0 KINDS=graphql
-	@tests/interop/upgrades/build.sh $(RELEASE)
+	@tests/interop/upgrades/build.sh $(if $(RELEASE),--and-next $(RELEASE))
 	@$(BUILT)/upgrades test "$(KINDS)" $(RELEASE)
 
 bench: setup-bench build-release ## measure a release build beside nginx; one figure: make bench BENCH="--only P2"

@@ -100,7 +100,7 @@ for purpose; do
       needed+=(redis-server "$postgres" java:default-jre-headless mvn:maven)
       needed+=(/usr/sbin/pgbouncer:pgbouncer kcat faketime)
       ;;
-    upgrades) needed+=(redis-server git faketime xz:xz-utils) ;;
+    upgrades) needed+=(redis-server "$postgres" git faketime xz:xz-utils) ;;
     *)
       echo "usage: setup.sh run|plugins|test|lint|docs[-test]|openssl|api|edge|neighbours[-quick]|clients[-quick]|recipes[-quick]|receipts[-django|-express|-go|-lint]|deploy|release|packages|aarch64|publish|languages|console|openapi|bench[-full|-instructions]|conformance-peers|events|upgrades …" >&2
       exit 2

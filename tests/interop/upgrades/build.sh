@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Builds the program of each release in releases.txt from its commit, as target/releases/COMMIT/oncegate.
-# A program that is there is not built again. With versions as arguments, only those are built.
+# A program that is there is not built again. With versions as arguments, only those are built, and after
+# --and-next also the release that follows each.
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
@@ -33,8 +34,11 @@ build() { # version, commit
   rm -rf "$work"
 }
 
+previous=none
 while read -r version commit _ <&3; do
   case $version in '#'* | '') continue ;; esac
-  [ $# -eq 0 ] || [[ " $* " == *" $version "* ]] || continue
-  [ -x "$target/releases/$commit/oncegate" ] || build "$version" "$commit"
+  if [ $# -eq 0 ] || [[ " $* " == *" $version "* || " $* " == " --and-next"*" $previous "* ]]; then
+    [ -x "$target/releases/$commit/oncegate" ] || build "$version" "$commit"
+  fi
+  previous=$version
 done 3<tests/interop/upgrades/releases.txt

@@ -18,7 +18,7 @@ const NO_KIND: &str = "-";
 const VERSION: usize = 0;
 const FINGERPRINT: Range<usize> = 2..35;
 /// When it was reserved, when it expires, and when its state came about: microseconds since 1970.
-const TIMES: [Range<usize>; 3] = [59..67, 67..75, 75..83];
+pub(crate) const TIMES: [Range<usize>; 3] = [59..67, 67..75, 75..83];
 
 #[derive(Default)]
 pub(crate) struct Dump(BTreeMap<String, (String, Vec<u8>)>);

@@ -2,11 +2,11 @@
 //! program.
 //!
 //! `VERSION/owed.txt` has the release's own answers. `VERSION/stores.tar.xz` has the policy, the bytes of
-//! every request, and three stores. Later changes to `kinds.txt` or `policy/` touch neither.
+//! every request, and the stores. Later changes to `kinds.txt` or `policy/` touch neither.
 //!
 //! Nothing in them expires. The release writes them with its clock in the year 2200, and an embedded
-//! store's clock never goes back, so it goes on from there. So does the register of policies. Redis has a
-//! clock of its own, so its records are moved to the present when they are loaded.
+//! store's clock never goes back, so it goes on from there. So does the register of policies. Redis and
+//! PostgreSQL have their own clocks, so their records are moved to the present when they are loaded.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -21,6 +21,7 @@ use crate::files::{copy, read, run, write};
 use crate::kinds::{Catalogue, Kind};
 use crate::live::stop;
 use crate::play::{self, Played};
+use crate::postgres_dump;
 use crate::release::Release;
 use crate::setup::{Setup, Site, write_policy};
 
@@ -32,8 +33,8 @@ const OWED_HEAD: &str = "\
 const STORES: &str = "stores.tar.xz";
 const ROUND: &str = "kept";
 
-/// The setups whose stores are kept. Together they have both stores, sealing, an overlap, and a former secret.
-const KEPT: [&str; 3] = ["embedded", "redis-sealed-two-secrets", "secret-replaced"];
+/// The setups whose stores are kept. Together they have all stores, sealing, an overlap, and a former secret.
+const KEPT: [&str; 4] = ["embedded", "redis-sealed-two-secrets", "secret-replaced", "postgres"];
 
 const YEAR: &str = "2200";
 /// The dynamic linker replaces `$LIB`.
@@ -47,8 +48,8 @@ pub async fn keep(release: &Release) {
     let owed = Expected::ask(release, &catalogue, &policy).await;
     let kinds = catalogue.kinds(ROUND);
     write_kinds(&kinds, &folder.path().join("requests"));
-    for setup in KEPT.map(Setup::named) {
-        let site = Site::new(setup, &policy).await;
+    for setup in KEPT.map(Setup::named).into_iter().filter(|setup| setup.fits(release)) {
+        let mut site = Site::new(setup, &policy).await;
         let launch = site.release(release).env("LD_PRELOAD", LIBFAKETIME);
         let launch = launch.env("FAKETIME", &format!("@{YEAR}-01-01 00:00:00"));
         let gateway = launch.env("FAKETIME_DONT_FAKE_MONOTONIC", "1").start().await;
@@ -61,6 +62,8 @@ pub async fn keep(release: &Release) {
         let kept = folder.path().join(setup.name);
         if let Some(directory) = site.store.directory() {
             copy(&directory, &kept);
+        } else if setup.store == StoreKind::Postgres {
+            write(&kept, postgres_dump::take(site.store.postgres()));
         } else {
             dump.take_memos(&mut dump::connect(&site.store));
             write(&kept, dump.text());
@@ -93,9 +96,12 @@ impl Fixtures {
     /// with the expected outcomes, and a line for each other kind.
     pub async fn retry(&self, setup: &str) -> (usize, Vec<String>) {
         let setup = Setup::named(setup);
-        let site = Site::new(setup, &self.path("policy")).await;
+        let mut site = Site::new(setup, &self.path("policy")).await;
         match site.store.directory() {
             Some(directory) => copy(&self.path(setup.name), &directory),
+            None if setup.store == StoreKind::Postgres => {
+                postgres_dump::restore(site.store.postgres(), &read(&self.path(setup.name))).await;
+            }
             None => self.dump(setup).restore(&mut dump::connect(&site.store)),
         }
         let gateway = site.today(setup.new).await.expect("today's program starts on the store");

@@ -84,6 +84,11 @@ impl Catalogue {
         Self { names, words, tokens: [token(), token()], keys: Issuer::key_set(&[&issuer]) }
     }
 
+    /// Whether no kind was selected.
+    pub fn is_empty(&self) -> bool {
+        self.names.is_empty()
+    }
+
     /// One operation of each kind. Another `round` gives other keys.
     pub fn kinds(&self, round: &str) -> Vec<Kind> {
         self.names.iter().map(|name| self.kind(name, round)).collect()

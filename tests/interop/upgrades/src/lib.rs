@@ -2,8 +2,8 @@
 //!
 //! Every [kind](kinds) of request is first [played](play) against a release alone. Those outcomes are
 //! [expected](expected) when the current program serves some of the attempts. [`live`] tests this with the programs
-//! of the releases, and [`fixtures`] with stores that they have written. `docs/internals/upgrade-tests.md` has the
-//! commands.
+//! of the releases, and [`fixtures`] with stores that they have written. [`shipped`] tries the recipes and examples.
+//! `docs/internals/upgrade-tests.md` has the commands.
 
 pub mod expected;
 pub mod fixtures;
@@ -11,9 +11,11 @@ pub mod kinds;
 pub mod live;
 pub mod play;
 pub mod release;
+pub mod shipped;
 pub mod streams;
 
 mod dump;
 mod files;
+mod postgres_dump;
 mod service;
 mod setup;

@@ -38,7 +38,7 @@ pub struct Score {
     pub kept: usize,
     /// As expected, except for a correction.
     pub corrected: usize,
-    /// Different, as documented in `differences.txt`.
+    /// Different, as documented in `differences.txt` or `changed-policies.txt`.
     pub stated: usize,
     /// Different, and not documented.
     pub broken: usize,
@@ -55,7 +55,7 @@ pub async fn run(release: &Release, catalogue: &Catalogue, restate: bool, score:
         false => parse(&read(&release.file(DIFFERENCES))),
     };
     let mut found = Differences::new();
-    for setup in SETUPS {
+    for setup in SETUPS.into_iter().filter(|setup| setup.fits(release)) {
         for (way, played) in ways(release, setup, catalogue, policy.path()).await {
             let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
             for (kind, difference) in differences(&owed, setup, played) {
@@ -139,7 +139,7 @@ async fn ways(
         return ways;
     }
 
-    if setup.store == StoreKind::Redis {
+    if setup.store != StoreKind::Embedded {
         let old = site.release(release).start().await;
         for (way, one, two) in [(OLD_FIRST, &old, &new), (NEW_FIRST, &new, &old)] {
             let mut played = Played::new();

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use oncegate_upgrades::kinds::Catalogue;
 use oncegate_upgrades::live::{self, Score};
 use oncegate_upgrades::release::Release;
-use oncegate_upgrades::{fixtures, streams};
+use oncegate_upgrades::{fixtures, shipped, streams};
 
 const USAGE: &str = "usage: upgrades test TEXT [VERSION…] | differences | stores VERSION
 `test` plays the kinds whose names contain TEXT, which may be empty";
@@ -51,7 +51,8 @@ fn built(versions: &[&str]) -> Result<Vec<Release>, String> {
         return Err(format!("tests/interop/upgrades/releases.txt has no release {version}"));
     }
     releases.retain(|release| versions.is_empty() || versions.contains(&release.version.as_str()));
-    match releases.iter().find(|release| !release.program().is_file()) {
+    let successors: Vec<Release> = releases.iter().filter_map(Release::next).collect();
+    match releases.iter().chain(&successors).find(|release| !release.program().is_file()) {
         Some(release) => {
             Err(format!("{} is not built: run tests/interop/upgrades/build.sh", release.version))
         }
@@ -62,14 +63,17 @@ fn built(versions: &[&str]) -> Result<Vec<Release>, String> {
 async fn play(releases: &[Release], only: &str, restate: bool) -> ExitCode {
     let (catalogue, mut score) = (Catalogue::read(only), Score::default());
     for release in releases {
-        live::run(release, &catalogue, restate, &mut score).await;
+        if !catalogue.is_empty() {
+            live::run(release, &catalogue, restate, &mut score).await;
+        }
         if "streams".contains(only) {
             streams::run(release, &catalogue, &mut score).await;
         }
+        shipped::run(release, only, &mut score).await;
     }
     let Score { kept, corrected, stated, broken } = score;
     println!(
-        "not counted: {corrected} corrected (corrections.txt), {stated} differ as stated (differences.txt)"
+        "not counted: {corrected} corrected (corrections.txt), {stated} differ as stated (differences.txt, changed-policies.txt)"
     );
     println!("upgrades: {kept} kept, {broken} broken");
     if broken == 0 && kept > 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }

@@ -13,7 +13,7 @@ pub struct Release {
     pub version: String,
     /// Whether it must find the records of today's program, too.
     pub both_ways: bool,
-    commit: String,
+    pub(crate) commit: String,
 }
 
 impl Release {
@@ -28,6 +28,16 @@ impl Release {
             _ => panic!("releases.txt: {line:?} is not VERSION COMMIT both-ways|upgrade-only"),
         };
         lines(&read(&here("releases.txt"))).map(parse).collect()
+    }
+
+    /// The release after it.
+    pub fn next(&self) -> Option<Self> {
+        Self::all().into_iter().find(|later| self.is_before(&later.version))
+    }
+
+    /// Whether it can keep its records in PostgreSQL.
+    pub fn has_postgres(&self) -> bool {
+        !self.is_before("0.4.0")
     }
 
     /// Whether it is older than this version.

@@ -13,11 +13,11 @@ use crate::kinds::{Catalogue, Kind};
 use crate::release::Release;
 use crate::service;
 
-const SECRET: &str = "the secret of fingerprints";
+pub(crate) const SECRET: &str = "the secret of fingerprints";
 const OLD_SECRET: &str = "the secret that was replaced";
 
 /// A debug build compiles every built-in plugin at its first start.
-const START_TIMEOUT: Duration = Duration::from_secs(600);
+pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The settings that decide the identity and fingerprint of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,8 +45,8 @@ pub(crate) struct Setup {
 }
 
 /// Only today's program gets two secrets during an overlap, because 0.2.0 refuses that.
-pub(crate) const SETUPS: [Setup; 8] = {
-    use StoreKind::{Embedded, Redis};
+pub(crate) const SETUPS: [Setup; 10] = {
+    use StoreKind::{Embedded, Postgres, Redis};
     const fn same(name: &'static str, store: StoreKind, sealed: bool, rules: Rules) -> Setup {
         Setup { name, store, sealed, old: rules, new: rules }
     }
@@ -60,6 +60,8 @@ pub(crate) const SETUPS: [Setup; 8] = {
         same("embedded-sealed", Embedded, true, OVERLAP),
         same("redis", Redis, false, OVERLAP),
         same("redis-sealed-two-secrets", Redis, true, TWO_SECRETS),
+        same("postgres", Postgres, false, OVERLAP),
+        same("postgres-sealed-two-secrets", Postgres, true, TWO_SECRETS),
         change("overlap-begins", Redis, KEYED, OVERLAP),
         change("first-secret", Embedded, BARE, Rules { former_secret: Some("none"), ..KEYED }),
         change("secret-replaced", Redis, Rules { overlap: true, ..old_secret }, both),
@@ -79,6 +81,11 @@ impl Setup {
         Self { name: "reference", store: StoreKind::Redis, sealed: false, old: rules, new: rules }
     }
 
+    /// Whether the release can use its store.
+    pub(crate) fn fits(&self, release: &Release) -> bool {
+        self.store != StoreKind::Postgres || release.has_postgres()
+    }
+
     /// Leaves out kinds for which this setup is like another one.
     pub(crate) fn select(&self, mut kinds: Vec<Kind>) -> Vec<Kind> {
         kinds.retain(|kind| match (self.old.overlap, self.new.overlap) {
@@ -93,6 +100,20 @@ pub(crate) fn write_policy(catalogue: &Catalogue, folder: &Path) {
     copy(&here("policy"), folder);
     copy(&here("../../../plugins/kept/1.0/order-key-c.wasm"), &folder.join("order-key.wasm"));
     write(&folder.join("keys.json"), &catalogue.keys);
+}
+
+/// Runs the program of a release, with a cache of compiled plugins. `secret` is its `secrets.fingerprint`.
+pub(crate) fn with_release(launch: Launch, release: &Release, secret: Option<&str>) -> Launch {
+    let program = release.program();
+    let launch = launch.program(&program);
+    // 0.1.0 keeps compiled plugins only under `secrets.fingerprint`.
+    let (launch, secret) = match (release.version.as_str(), secret) {
+        ("0.1.0", None) => return launch,
+        ("0.1.0", Some(secret)) => (launch, secret),
+        _ => (launch.env("ONCEGATE_PLUGIN_CACHE__SECRET", SECRET), SECRET),
+    };
+    let cache = program.with_file_name("compiled-plugins").join(secret.replace(' ', "-"));
+    launch.env("ONCEGATE_PLUGIN_CACHE__DIRECTORY", &cache.to_string_lossy())
 }
 
 /// One store with an upstream, for one gateway after the other.
@@ -117,16 +138,7 @@ impl Site {
     }
 
     pub(crate) fn release(&self, release: &Release) -> Launch {
-        let program = release.program();
-        let launch = self.launch("release", self.setup.old).program(&program);
-        // 0.1.0 keeps compiled plugins only under `secrets.fingerprint`.
-        let (launch, secret) = match (release.version.as_str(), self.setup.old.secret) {
-            ("0.1.0", None) => return launch,
-            ("0.1.0", Some(secret)) => (launch, secret),
-            _ => (launch.env("ONCEGATE_PLUGIN_CACHE__SECRET", SECRET), SECRET),
-        };
-        let cache = program.with_file_name("compiled-plugins").join(secret.replace(' ', "-"));
-        launch.env("ONCEGATE_PLUGIN_CACHE__DIRECTORY", &cache.to_string_lossy())
+        with_release(self.launch("release", self.setup.old), release, self.setup.old.secret)
     }
 
     pub(crate) async fn today(&self, rules: Rules) -> Result<Gateway, Refusal> {

@@ -17,7 +17,8 @@ pub async fn run(release: &Release, catalogue: &Catalogue, score: &mut Score) {
     let policy = tempfile::tempdir().expect("a temporary directory can be made");
     write_policy(catalogue, policy.path());
     let summary = |answer: &Answer| summary(release, answer);
-    for setup in ["embedded", "redis-sealed-two-secrets"].map(Setup::named) {
+    let setups = ["embedded", "redis-sealed-two-secrets", "postgres"].map(Setup::named);
+    for setup in setups.into_iter().filter(|setup| setup.fits(release)) {
         let site = Site::new(setup, policy.path()).await;
         let mut judge = |way: &str, reply: &str, retry: &Answer, owed: &Answer| {
             let runs = site.service.runs(&format!("{way}: {reply}"));

@@ -50,6 +50,12 @@ retries!(every_sealed_record_of_a_release_is_found, "redis-sealed-two-secrets");
 retries!(every_record_of_a_release_is_found_when_the_secret_is_replaced_too, "secret-replaced");
 
 #[tokio::test]
+async fn every_record_in_the_postgres_store_of_a_release_is_found() {
+    let releases = Release::all().into_iter().filter(Release::has_postgres).collect();
+    check(releases, async |kept| kept.retry("postgres").await).await;
+}
+
+#[tokio::test]
 async fn requests_get_the_identities_and_fingerprints_that_releases_gave_them() {
     check(both_ways(), async |kept| kept.compare_filing("secret-replaced").await).await;
 }

@@ -1,0 +1,138 @@
+//! The policies that a version ships: what its `init` writes, and its examples. Each must find the records
+//! that the same recipe or example of an earlier release has made.
+
+mod traffic;
+mod version;
+
+use std::path::{Path, PathBuf};
+
+use oncegate_test_support::gateway::Refusal;
+use oncegate_test_support::{Answer, Request};
+
+use self::traffic::Application;
+use self::version::{Version, examples, recipes};
+use crate::files::{expand, here, lines, read, write};
+use crate::live::{Score, stop};
+use crate::release::Release;
+
+const CHANGES: &str = "changed-policies.txt";
+const FILE: &str = "oncegate.toml";
+
+/// How a deployment gets its policy. The working directory stays the same.
+#[derive(Clone, Copy)]
+enum Way {
+    InitForce,
+    InitInNewFolder,
+    Example,
+}
+
+impl Way {
+    fn name(self) -> &'static str {
+        match self {
+            Self::InitForce => "init-force",
+            Self::InitInNewFolder => "init-in-new-folder",
+            Self::Example => "example",
+        }
+    }
+}
+
+/// Plays the next release, and today's program, after this release. Prints what is broken. `only` selects by
+/// part of a name such as `shipped init-force json`.
+pub async fn run(release: &Release, only: &str, score: &mut Score) {
+    let stated: Vec<String> = lines(&read(&here(CHANGES))).flat_map(expand).collect();
+    let (old, next) = (Version::Released(release.clone()), release.next().map(Version::Released));
+    for new in next.into_iter().chain([Version::Today]) {
+        for way in [Way::InitForce, Way::InitInNewFolder, Way::Example] {
+            let mut names = match way {
+                Way::InitForce | Way::InitInNewFolder => recipes(release),
+                Way::Example => examples(release),
+            };
+            names.retain(|name| format!("shipped {} {name}", way.name()).contains(only));
+            let place = format!("{} {} {}", old.name(), new.name(), way.name());
+            let kept_before = score.kept;
+            for name in &names {
+                let prefix = format!("{place} {name}: ");
+                let expected = stated.iter().find_map(|line| line.strip_prefix(&prefix));
+                match (play(&old, &new, way, name).await, expected) {
+                    (Ok(()), None) => score.kept += 1,
+                    (Err(is), Some(expected)) if is == expected => score.stated += 1,
+                    (is, expected) => {
+                        let is = is.err().unwrap_or_else(|| "replayed".to_owned());
+                        println!("BROKEN {prefix}{is}, not {}", expected.unwrap_or("replayed"));
+                        score.broken += 1;
+                    }
+                }
+            }
+            if !names.is_empty() {
+                println!("{place}: {} of {} kept", score.kept - kept_before, names.len());
+            }
+        }
+    }
+}
+
+/// Sends requests to the old version, and retries them at the new one. An error says what happened instead
+/// of a replay.
+async fn play(old: &Version, new: &Version, way: Way, name: &str) -> Result<(), String> {
+    let scratch = tempfile::tempdir().expect("a temporary directory can be made");
+    let (home, application) = (scratch.path(), Application::start().await);
+    let requests = application.requests(name);
+    let policy = deploy(old, way, name, home, &application)?;
+    let answers = serve(old, &policy, home, &requests).await?;
+    if let Some(answer) = answers.iter().find(|answer| answer.outcome() != Some("fresh")) {
+        return Err(format!("the release does not guard the request of traffic.rs: {answer:?}"));
+    }
+    let folder = match way {
+        Way::InitForce | Way::Example => home.to_owned(),
+        Way::InitInNewFolder => home.join("next"),
+    };
+    let policy = deploy(new, way, name, &folder, &application)?;
+    let retries = serve(new, &policy, home, &requests).await?;
+    if application.runs() > requests.len() {
+        return Err("runs again".to_owned());
+    }
+    let differs = |(first, retry): &(&Answer, &Answer)| {
+        retry.outcome() != Some("replayed") || retry.body != first.body
+    };
+    let different = answers.iter().zip(&retries).find(differs);
+    different.map_or(Ok(()), |(_, retry)| Err(format!("answers {}", retry.status)))
+}
+
+/// Writes the policy into this folder, and returns its path.
+fn deploy(
+    version: &Version,
+    way: Way,
+    name: &str,
+    folder: &Path,
+    application: &Application,
+) -> Result<PathBuf, String> {
+    let (file, text) = match way {
+        Way::InitForce | Way::InitInNewFolder => {
+            version.init(name, folder)?;
+            (folder.join(FILE), read(&folder.join(FILE)))
+        }
+        Way::Example => (folder.join(name), version.example(name)),
+    };
+    write(&file, application.fit(&text));
+    Ok(file)
+}
+
+async fn serve(
+    version: &Version,
+    policy: &Path,
+    working_directory: &Path,
+    requests: &[Request],
+) -> Result<Vec<Answer>, String> {
+    let launch = version.launch().config_directory(policy).working_directory(working_directory);
+    let gateway = launch.try_start().await.map_err(|Refusal { log, .. }| {
+        match log.contains("--forget-earlier-keys") {
+            true => "refused".to_owned(),
+            false => format!("{} does not start: {log}", version.name()),
+        }
+    })?;
+    let mut answers = Vec::new();
+    for request in requests {
+        answers.push(gateway.send(request.clone()).await);
+    }
+    stop(gateway).await;
+    Ok(answers)
+}
