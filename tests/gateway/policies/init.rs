@@ -34,17 +34,18 @@ async fn serve(upstream: &str, options: &str) -> (Gateway, TempDir) {
     (start(directory.path()).await, directory)
 }
 
-/// Starts the policy of this directory, from another working directory.
+/// Starts the policy of this directory, from there.
 async fn start(directory: &Path) -> Gateway {
     let launch = Launch::on_url("", "")
         .config_directory(directory)
+        .working_directory(directory)
         .env("ONCEGATE_LISTENER__ADDRESS", "127.0.0.1:0")
         .env("ONCEGATE_ADMIN__ADDRESS", "127.0.0.1:0");
     launch.start().await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn records_survive_a_start_from_another_folder_and_a_replaced_policy() {
+async fn records_survive_a_replaced_policy() {
     let upstream = Upstream::start().await;
     let options = "--api forms,json --caller authorization,cookie:id";
     let (gateway, directory) = serve(&upstream.url(), options).await;
@@ -57,23 +58,71 @@ async fn records_survive_a_start_from_another_folder_and_a_replaced_policy() {
 
     let line = format!("init --force --upstream {} {options}", upstream.url());
     let replaced = oncegate_in(directory.path(), &line);
-    assert!(replaced.out.contains("[store], [sealing], [sealing_keys]"), "{replaced:?}");
+    assert!(replaced.out.contains("[sealing], [sealing_keys]"), "{replaced:?}");
     let gateway = start(directory.path()).await;
     gateway.send(pay()).await.is_replay_of(&first);
     assert_eq!(upstream.runs(), 1);
     assert!(!gateway.printed().contains("NEW STORE") && !gateway.log().contains("new store"));
 }
 
-/// If both files are served together, the store of the later one wins.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replaced_policy_that_made_keys_in_another_way_is_overlapped_also_at_the_next_time() {
+    const MODE: &str = "fingerprint = { mode = \"media-type\" }";
+    let call = r#"{"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {"name": "pay"}}"#;
+    for (api, today, before) in [
+        ("json", MODE, "fingerprint.mode = \"multipart\""),
+        ("json", MODE, ""),
+        ("mcp", "argument = \"/idempotency_key\", ", ""),
+    ] {
+        let (upstream, directory) =
+            (Upstream::start().await, tempfile::tempdir().expect("a directory"));
+        let (directory, file) = (directory.path(), directory.path().join("oncegate.toml"));
+        let line =
+            format!("init --force --upstream {} --api {api} --caller anyone", upstream.url());
+        upstream
+            .always(|_| Reply::status(200).json(r#"{"jsonrpc": "2.0", "id": 1, "result": {}}"#));
+        oncegate_in(directory, &line);
+        let policy = || fs::read_to_string(&file).expect("a file");
+        fs::write(&file, policy().replace(today, before)).expect("written");
+        let gateway = start(directory).await;
+        let first = gateway.send(Request::post("/mcp").key("a").json(call)).await;
+        gateway.terminate().await;
+
+        let replaced = oncegate_in(directory, &line);
+        assert!(replaced.out.contains("`overlap`") && replaced.err.is_empty(), "{replaced:?}");
+        let gateway = start(directory).await;
+        gateway.send(Request::post("/mcp").key("a").json(call)).await.is_replay_of(&first);
+        assert!(!gateway.log().contains("can run again"), "the overlap is too short");
+
+        let overlapped = policy();
+        oncegate_in(directory, &line);
+        assert_eq!(policy(), overlapped);
+        let (head, rest) = overlapped.split_once("until = \"").expect("an overlap");
+        fs::write(&file, format!("{head}until = \"2020{}", &rest[4..])).expect("written");
+        oncegate_in(directory, &line);
+        assert!(!policy().contains("overlap"), "{}", policy());
+    }
+}
+
 #[test]
-fn a_new_file_names_the_store_of_the_policies_beside_it() {
-    let directory = tempfile::tempdir().expect("a directory");
-    fs::write(directory.path().join("a.yaml"), "store: { url: 'redis://127.0.0.1:9' }")
-        .expect("written");
-    let written = oncegate_in(directory.path(), &format!("init {UPSTREAM} --api webhooks"));
-    assert_eq!(written.code, Some(0), "{written:?}");
-    let policy = fs::read_to_string(directory.path().join("oncegate.toml")).expect("a file");
-    assert!(policy.contains("[store]\nurl = \"redis://127.0.0.1:9\"\n"), "{policy}");
+fn init_says_at_once_which_route_gets_no_overlap() {
+    for (before, after, warning) in [
+        ("json --caller anyone", "json --caller authorization", "`write` had another caller"),
+        ("json --caller anyone", "receipts --caller anyone", "`write` is not in the new file"),
+        ("webhooks", "webhooks --sender stripe", "`receive-webhook` needs an overlap"),
+    ] {
+        let directory = tempfile::tempdir().expect("a directory");
+        let [first, second] = [before, after].map(|api| {
+            oncegate_in(directory.path(), &format!("init --force {UPSTREAM} --api {api}"))
+        });
+        assert_eq!((first.err.as_str(), second.code), ("", Some(0)), "{second:?}");
+        assert!(
+            second.err.contains(warning) && second.err.contains("--against store"),
+            "{second:?}"
+        );
+        let policy = fs::read_to_string(directory.path().join("oncegate.toml")).expect("a file");
+        assert!(!policy.contains("overlap"), "{policy}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -261,11 +310,9 @@ fn on_a_terminal_init_asks_until_each_answer_is_valid() {
     assert_eq!(asked.code, Some(0), "{asked:?}");
     assert!(asked.out.contains("--upstream: must be") && asked.out.contains("--caller: must be"));
     assert!(asked.out.contains("\n  forms "), "the question lists the recipes: {asked:?}");
-    // A printed policy differs only in that it names no store.
     let options = "init --upstream localhost:81 --api json --caller header:X-Api-Key -o -";
     let printed = oncegate_in(directory.path(), options).out;
-    let (routes, _) = printed.split_once("# Set store.url").expect("a note");
-    assert!(fs::read_to_string(&file).expect("a file").starts_with(routes), "{printed}");
+    assert_eq!(fs::read_to_string(&file).expect("a file"), printed);
 }
 
 /// Containers and services often have no `USER`.

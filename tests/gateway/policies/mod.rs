@@ -11,6 +11,7 @@ mod removed_guards;
 mod restart;
 mod shadow;
 mod variables;
+mod working_directory;
 
 use std::path::Path;
 

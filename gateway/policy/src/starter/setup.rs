@@ -9,9 +9,10 @@ use oncegate_config::layers::Environment;
 use toml_edit::{DocumentMut, Item};
 
 use super::answers::{Api, Starter};
-use super::edit;
+pub use super::overlap::ReplacedKeys;
 pub use super::recipe::{RECIPES, Recipe};
 use super::routes::{self, Answers, Joined};
+use super::{edit, overlap};
 use crate::load::{LoadedConfig, load_generated};
 
 /// The sections that find or open stored records. With other ones, finished requests would run
@@ -37,10 +38,12 @@ pub struct Setup {
 pub struct FirstPolicy {
     /// In TOML.
     pub text: String,
-    /// The policy as a gateway reads it, without the kept sections.
+    /// The policy as a gateway reads it, without the kept sections and overlaps.
     pub loaded: LoadedConfig,
     /// The sections that it has from the replaced file.
     pub kept: Vec<&'static str>,
+    /// What becomes of the keys of that file.
+    pub keys: ReplacedKeys,
     /// The URL of the store that it names.
     pub store: Option<String>,
     /// Whether the text may hold a key or a password.
@@ -52,13 +55,11 @@ pub fn needs_caller(api: &Api) -> bool {
     api.parts.iter().any(|part| part.recipe.asks_for_caller())
 }
 
-/// The `store.url` that the policy files of a directory set. A new file must name the same store: if
-/// they are served together, the last one wins.
-pub fn store_of_directory(directory: &Path) -> Option<String> {
-    read_consistently(directory).into_iter().rev().find_map(|(path, text)| {
-        let dict = parse(&path, &text.ok()?).ok()?;
-        Some(dict.get("store")?.find_ref("url")?.as_str()?.to_owned())
-    })
+/// Whether a file in this directory has routes or a store.
+pub fn has_policies(directory: &Path) -> bool {
+    let files = read_consistently(directory).into_iter();
+    let mut parsed = files.filter_map(|(path, text)| parse(&path, &text.ok()?).ok());
+    parsed.any(|dict| dict.contains_key("route") || dict.contains_key("store"))
 }
 
 /// `sealing_key` is 32 random bytes in base64. It is used only if the replaced file had no sealing.
@@ -84,8 +85,8 @@ pub fn first_policy(
              [store]\nurl = {}\n",
             quoted(url)
         ),
-        None => "\n# Set store.url. Without it the records are in ./data, and a start from another folder does\n\
-                 # not find them: retries of earlier requests then run again.\n"
+        None => "\n# The records of what has run are in ./data, in the folder from which the gateway is started.\n\
+                 # store.url names another store. With an empty one, retries of earlier requests run again.\n"
             .to_owned(),
     };
     let mut sealing = match stores_cookies {
@@ -99,6 +100,11 @@ pub fn first_policy(
     };
     // Without the kept sections: they may need an environment that only the gateway has.
     let loaded = validate(&[text.as_str(), &store, &sealing].concat())?;
+    let is_valid = |text: &str| validate(&[text, &store, &sealing].concat()).is_ok();
+    let keys = match &setup.replaced {
+        Some(replaced) => overlap::add(&mut text, &loaded.policy, replaced, is_valid),
+        None => ReplacedKeys::default(),
+    };
 
     let mut sections = kept_sections(setup.replaced.as_deref().unwrap_or_default())?;
     let kept: Vec<&str> = sections.iter().map(|(name, _)| *name).collect();
@@ -119,7 +125,7 @@ pub fn first_policy(
     for (name, section) in sections {
         text += &format!("\n{}", edit::text_of(name, section).trim_start());
     }
-    Ok(FirstPolicy { text: text + &sealing, loaded, kept, store: store_url, has_secret })
+    Ok(FirstPolicy { text: text + &sealing, loaded, kept, keys, store: store_url, has_secret })
 }
 
 pub(super) fn join(starter: &Starter, setup: &Setup) -> Result<Joined, String> {

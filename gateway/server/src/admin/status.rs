@@ -59,6 +59,7 @@ pub(super) async fn show(State(gateway): State<Arc<Gateway>>) -> Json<Value> {
         .collect();
     let mut setup_warnings = gateway.credential_files.problems();
     setup_warnings.extend(ignored_variables(&generation.policy));
+    setup_warnings.extend(gateway.store_warning.clone());
     Json(json!({
         "version": env!("CARGO_PKG_VERSION"),
         "process": { "id": std::process::id(), "since": format_time(process::started()) },
