@@ -10,6 +10,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
+use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
@@ -46,12 +47,13 @@ pub struct Launch {
     patience: Duration,
     /// Another program than the one under test.
     program: Option<PathBuf>,
+    store_directory: Option<Arc<TempDir>>,
 }
 
 impl Launch {
     /// On this store, under this policy.
     pub fn new(store: &Store, policy: impl Display) -> Self {
-        Self::on_url(&store.url(), policy)
+        Self { store_directory: store.keep_directory(), ..Self::on_url(&store.url(), policy) }
     }
 
     /// With a store URL, for a store behind a proxy or an unreachable one.
@@ -67,6 +69,7 @@ impl Launch {
             arguments: Vec::new(),
             patience: PATIENCE,
             program: None,
+            store_directory: None,
         }
     }
 
@@ -194,6 +197,7 @@ impl Launch {
             settings: self.settings,
             namespace: self.namespace,
             _scratch: scratch,
+            _store_directory: self.store_directory,
         }
     }
 }
@@ -230,6 +234,7 @@ pub struct Gateway {
     settings: String,
     namespace: String,
     _scratch: TempDir,
+    _store_directory: Option<Arc<TempDir>>,
 }
 
 impl Gateway {

@@ -1,6 +1,7 @@
 //! The store behind a gateway: a directory, or a real Redis or PostgreSQL of this test's own.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use crate::postgres::Postgres;
 use crate::redis::RedisServer;
@@ -23,7 +24,7 @@ pub struct Store {
 }
 
 enum Backing {
-    Embedded(TempDir),
+    Embedded(Arc<TempDir>),
     Redis(Box<RedisServer>),
     Postgres(Box<Postgres>),
 }
@@ -32,9 +33,9 @@ impl Store {
     /// An empty store.
     pub fn start(kind: StoreKind) -> Self {
         let backing = match kind {
-            StoreKind::Embedded => {
-                Backing::Embedded(tempfile::tempdir().expect("a temporary directory can be made"))
-            }
+            StoreKind::Embedded => Backing::Embedded(Arc::new(
+                tempfile::tempdir().expect("a temporary directory can be made"),
+            )),
             StoreKind::Redis => Backing::Redis(Box::new(RedisServer::start())),
             StoreKind::Postgres => Backing::Postgres(Box::new(Postgres::with_settings(&[]))),
         };
@@ -59,6 +60,14 @@ impl Store {
     pub fn directory(&self) -> Option<PathBuf> {
         match &self.backing {
             Backing::Embedded(directory) => Some(directory.path().to_owned()),
+            Backing::Redis(_) | Backing::Postgres(_) => None,
+        }
+    }
+
+    /// Keeps the directory of an embedded store. A gateway stops serving when that is deleted.
+    pub(crate) fn keep_directory(&self) -> Option<Arc<TempDir>> {
+        match &self.backing {
+            Backing::Embedded(directory) => Some(Arc::clone(directory)),
             Backing::Redis(_) | Backing::Postgres(_) => None,
         }
     }
