@@ -138,8 +138,8 @@ proofs! {
         assumes: "Your receiver can get an event again. The policy says so.",
     }
     Probe "probe" {
-        sees: "The route's `probe` says \"never happened\" about the key that was sent. It was asked at least `probe.after` after the gateway had stopped waiting, under today's policy.",
-        assumes: "No request stays under way for longer than `after`, and the probe's endpoint sees every execution. If only a status says so, the gateway checks the probe with a key that succeeded in the last hour, if it has one.",
+        sees: "The route's `probe` says \"never happened\" about the key that was sent. It was asked at least `probe.after` after the gateway had stopped waiting, under today's policy. It found a key that has succeeded in the same round.",
+        assumes: "No request stays under way for longer than `after`, and the probe's endpoint sees every execution.",
     }
     Operator "operator" {
         sees: "An operator resolves the key as `never-happened`, or forgets it.",
