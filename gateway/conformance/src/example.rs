@@ -11,9 +11,12 @@ mod wire;
 
 use std::io;
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use crate::http1::Cut;
 use crate::trial::Clock;
@@ -51,6 +54,10 @@ pub struct Example {
     address: SocketAddr,
     service: Arc<Service>,
 }
+
+// Part of the released API. The locks of `parking_lot` do not imply them.
+impl UnwindSafe for Example {}
+impl RefUnwindSafe for Example {}
 
 struct Service {
     settings: Settings,
@@ -103,7 +110,7 @@ impl Clock for Example {
     fn pause(&self, time: Duration) {
         let mut state = self.service.state();
         while state.busy > 0 {
-            state = self.service.until_changed(state);
+            self.service.changed.wait(&mut state);
         }
         state.passed += time;
     }
@@ -111,7 +118,7 @@ impl Clock for Example {
     fn head_start(&self, cut: Cut) {
         let mut state = self.service.state();
         while cut == Cut::BeforeAnswer && state.arrived == 0 {
-            state = self.service.until_changed(state);
+            self.service.changed.wait(&mut state);
         }
     }
 
@@ -128,11 +135,7 @@ impl Clock for Example {
 
 impl Service {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn until_changed<'a>(&self, state: MutexGuard<'a, State>) -> MutexGuard<'a, State> {
-        self.changed.wait(state).unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn mistakes(&self, case: &str) -> bool {
@@ -196,7 +199,7 @@ impl Service {
         }
         let mut state = self.state();
         while state.arrived < state.expected {
-            state = self.until_changed(state);
+            self.changed.wait(&mut state);
         }
     }
 }

@@ -6,9 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Barrier, Mutex, OnceLock, PoisonError};
+use std::sync::{Barrier, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use crate::attempt::{Attempt, Caller, uuid};
 use crate::description::{Description, UNIQUE};
@@ -130,7 +132,7 @@ impl<'a> Trial<'a> {
 
     /// What was sent, and what came back.
     pub fn into_steps(self) -> Vec<String> {
-        self.steps.into_inner().unwrap_or_else(PoisonError::into_inner)
+        self.steps.into_inner()
     }
 
     /// The description of the server.
@@ -225,10 +227,10 @@ impl<'a> Trial<'a> {
         let request = attempt.request(self.description());
         let (answer, waited) = self.exchange(&self.setting.server, &request, attempt)?;
         if answer.is_success() {
-            let mut answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut answers = self.answers.lock();
             answers.entry(attempt.unique.clone()).or_default().insert(answer.body.clone());
         }
-        let mut longest = self.longest.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut longest = self.longest.lock();
         *longest = (*longest).max(waited.end - waited.start);
         Ok((answer, waited))
     }
@@ -342,7 +344,7 @@ impl<'a> Trial<'a> {
     /// so the count waits for as long as an execution takes.
     pub fn created(&self, attempt: &Attempt) -> Result<u64, Stop> {
         if self.description().count.is_some() && !self.setting.dry {
-            let longest = *self.longest.lock().unwrap_or_else(PoisonError::into_inner);
+            let longest = *self.longest.lock();
             let execution = if attempt.slow { longest.max(SLOW) } else { longest };
             self.setting.clock.pause(execution + LATE_BY_MAX);
         }
@@ -362,7 +364,7 @@ impl<'a> Trial<'a> {
         if self.description().count.is_some() {
             return self.count_with(attempt, false);
         }
-        let answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
+        let answers = self.answers.lock();
         Ok(answers.get(&attempt.unique).map_or(0, |answers| answers.len() as u64))
     }
 
@@ -447,7 +449,7 @@ impl<'a> Trial<'a> {
     }
 
     fn note(&self, step: String) {
-        self.steps.lock().unwrap_or_else(PoisonError::into_inner).push(step);
+        self.steps.lock().push(step);
     }
 }
 

@@ -5,9 +5,9 @@
 //! well during an outage.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use crate::backoff::backoff;
@@ -46,7 +46,7 @@ pub(crate) struct Attempt<'a> {
 
 impl Blame {
     fn evidence(&self) -> MutexGuard<'_, Evidence> {
-        self.0.lock().expect("no thread panics with the lock")
+        self.0.lock()
     }
 
     /// Call this before an attempt. `route` is a configured name, because one service can be down

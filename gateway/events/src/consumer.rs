@@ -18,10 +18,11 @@ pub(crate) mod start;
 mod watch;
 mod workers;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures::FutureExt as _;
+use parking_lot::Mutex;
 use tokio::runtime;
 use tokio::sync::oneshot;
 use tokio::task::{spawn_blocking, yield_now};
@@ -87,7 +88,7 @@ async fn consume(
 /// Commits the finished offsets and leaves the group. Without a broker that takes minutes, so the
 /// wait is limited. Other members then get the partitions a little later.
 async fn leave_group(reader: Reader, progress: &Mutex<Progress>) {
-    let finished = progress.lock().expect("no thread panics with the lock").take_finished();
+    let finished = progress.lock().take_finished();
     let (left, has_left) = oneshot::channel();
     std::thread::spawn(move || {
         if !finished.is_empty() {
@@ -241,7 +242,7 @@ impl ConsumerLoop {
     fn note_positions(&self) {
         if !self.has_left_out {
             let positions = self.reader.positions();
-            let mut progress = self.progress.lock().expect("no thread panics with the lock");
+            let mut progress = self.progress.lock();
             positions.into_iter().for_each(|position| progress.reach(position));
         }
     }
@@ -250,7 +251,7 @@ impl ConsumerLoop {
         self.note_positions();
         self.workers.unblock();
         self.workers.report();
-        let mut progress = self.progress.lock().expect("no thread panics with the lock");
+        let mut progress = self.progress.lock();
         let (positions, oldest) = (progress.take_finished(), progress.oldest());
         if progress.is_member {
             self.job.set_connected(true);

@@ -2,7 +2,6 @@
 
 mod request;
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -10,6 +9,7 @@ use anyhow::Context as _;
 use bytes::Bytes;
 use http::Request;
 use http_body_util::{BodyExt as _, Full, Limited};
+use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 
 pub(crate) use self::request::key;
@@ -96,7 +96,7 @@ impl GatewayClient {
         let code = if is_problem { code_of(&body) } else { None };
         if event.is_id_an_offset
             && is_replay_from_before(&head.headers, event.created)
-            && self.warnings.lock().expect("no thread panics with the lock").is_due()
+            && self.warnings.lock().is_due()
         {
             tracing::warn!(
                 record = event.id,

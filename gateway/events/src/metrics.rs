@@ -3,9 +3,10 @@
 //! The label `task` is the configured name of a relay or a consumer. Prometheus reserves `job`.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex};
 
+use parking_lot::Mutex;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue};
 use prometheus_client::metrics::counter::Counter;
@@ -99,7 +100,7 @@ impl Metrics {
 
     /// Why jobs are not ready, one per line; empty if all are.
     pub(crate) fn unready_reasons(&self) -> String {
-        let health = self.health.lock().expect("no thread panics with the lock");
+        let health = self.health.lock();
         let unready = health.iter().filter(|(_, reason)| !reason.is_empty());
         unready.map(|(job, reason)| format!("{job}: {reason}\n")).collect()
     }
@@ -126,7 +127,7 @@ impl JobMetrics {
     }
 
     fn set_health(&self, reason: &str) {
-        let mut health = self.all.health.lock().expect("no thread panics with the lock");
+        let mut health = self.all.health.lock();
         health.insert(self.name.clone(), reason.to_owned());
     }
 

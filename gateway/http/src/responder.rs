@@ -1,12 +1,13 @@
 //! A shared handle for responding to an HTTP/2 request: interim responses first, then the final
 //! one.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use h2::server::SendResponse;
 use http::{HeaderMap, Response, StatusCode};
+use parking_lot::{Mutex, MutexGuard};
 
 /// Clones respond to the same request.
 #[derive(Clone, Debug)]
@@ -54,6 +55,6 @@ impl Responder {
     }
 
     fn state(&self) -> MutexGuard<'_, ResponderState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

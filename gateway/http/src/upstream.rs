@@ -30,7 +30,7 @@ mod status_line;
 use std::collections::HashMap;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -40,6 +40,7 @@ use http::request::Parts;
 use oncegate_policy::internal::{UpstreamOptions, upstream_options};
 use oncegate_policy::settle::Proof;
 use oncegate_policy::{Balance, PolicySet, Upstream};
+use parking_lot::{Mutex, RwLock};
 
 use self::connect::ConnectError;
 pub use self::connect::Dial;
@@ -89,8 +90,7 @@ impl UpstreamClient {
     /// them when their last request ends.
     pub fn adopt(&self, policy: &PolicySet) {
         self.remember_options(policy);
-        let mut upstreams_by_name =
-            self.upstreams_by_name.write().unwrap_or_else(PoisonError::into_inner);
+        let mut upstreams_by_name = self.upstreams_by_name.write();
         let mut adopted = HashMap::new();
         for (name, upstream) in &policy.upstreams {
             let is_unchanged = |(before, endpoints): &UpstreamEntry| {
@@ -118,8 +118,7 @@ impl UpstreamClient {
 
     /// The state of every endpoint of the current policy, sorted by upstream.
     pub fn endpoint_states(&self) -> Vec<EndpointState> {
-        let upstreams_by_name =
-            self.upstreams_by_name.read().unwrap_or_else(PoisonError::into_inner);
+        let upstreams_by_name = self.upstreams_by_name.read();
         let mut upstreams: Vec<&UpstreamEntry> = upstreams_by_name.values().collect();
         upstreams.sort_by_key(|(upstream, _)| &upstream.name);
         let states = upstreams.into_iter().flat_map(|(upstream, endpoints)| {
@@ -129,7 +128,7 @@ impl UpstreamClient {
     }
 
     fn remember_options(&self, policy: &PolicySet) {
-        let mut known = self.options.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.options.lock();
         known.retain(|(upstream, _)| upstream.strong_count() > 0);
         let all = policy.upstreams.iter();
         let all = all.map(|(name, one)| (Arc::downgrade(one), upstream_options(policy, name)));
@@ -138,7 +137,7 @@ impl UpstreamClient {
 
     fn endpoints_of(&self, upstream: &Arc<Upstream>) -> Result<Arc<Endpoints>, String> {
         let options = {
-            let known = self.options.lock().unwrap_or_else(PoisonError::into_inner);
+            let known = self.options.lock();
             let own = known.iter().find(|(one, _)| one.as_ptr() == Arc::as_ptr(upstream));
             own.map(|(_, options)| *options).unwrap_or_default()
         };
@@ -148,8 +147,7 @@ impl UpstreamClient {
     /// The endpoints of an upstream as this request's policy describes it. If a reload has changed
     /// the upstream since, the request gets endpoints of its own.
     fn endpoints(&self, upstream: &Arc<Upstream>) -> Result<Arc<Endpoints>, String> {
-        let upstreams_by_name =
-            self.upstreams_by_name.read().unwrap_or_else(PoisonError::into_inner);
+        let upstreams_by_name = self.upstreams_by_name.read();
         match upstreams_by_name.get(&upstream.name) {
             Some((upstreams_by_name, endpoints)) if upstreams_by_name == upstream => {
                 return Ok(Arc::clone(endpoints));
@@ -158,8 +156,7 @@ impl UpstreamClient {
             None => drop(upstreams_by_name),
         }
         let endpoints = self.endpoints_of(upstream)?;
-        let mut upstreams_by_name =
-            self.upstreams_by_name.write().unwrap_or_else(PoisonError::into_inner);
+        let mut upstreams_by_name = self.upstreams_by_name.write();
         let new = || (Arc::clone(upstream), endpoints);
         Ok(Arc::clone(&upstreams_by_name.entry(upstream.name.clone()).or_insert_with(new).1))
     }
@@ -231,11 +228,11 @@ struct InFlight(Mutex<Option<Arc<Endpoint>>>);
 
 impl InFlight {
     fn set(&self, endpoint: &Arc<Endpoint>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(endpoint));
+        *self.0.lock() = Some(Arc::clone(endpoint));
     }
 
     fn take(&self) -> Option<Arc<Endpoint>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.0.lock().take()
     }
 }
 
@@ -413,12 +410,12 @@ mod tests {
         use tokio::io::{AsyncReadExt, AsyncWriteExt};
         let lease = LeaseEnd::new(Instant::now() + Duration::from_secs(5));
         let (ours, theirs) = tokio::io::duplex(1 << 16);
-        let (pipe, end) = (std::sync::Mutex::new(Some(ours)), lease.clone());
+        let (pipe, end) = (parking_lot::Mutex::new(Some(ours)), lease.clone());
         let client = UpstreamClient::with_dial(std::sync::Arc::new(move || {
             if ends {
                 end.set(Instant::now());
             }
-            let pipe = pipe.lock().expect("one at a time").take();
+            let pipe = pipe.lock().take();
             pipe.ok_or_else(|| std::io::Error::other("one connection only"))
         }));
         let upstream = tokio::spawn(async move {

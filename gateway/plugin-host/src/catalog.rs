@@ -6,10 +6,11 @@
 //! process. `compile_cache` keeps compiled functions across restarts.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::task::JoinError;
 use tokio::time::timeout;
@@ -142,7 +143,7 @@ impl Catalog {
 
     fn used_entries(&self) -> MutexGuard<'_, HashMap<CatalogKey, Arc<Entry>>> {
         // A panic cannot leave the map inconsistent.
-        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.entries.lock();
         entries.retain(|_, entry| is_used(entry));
         entries
     }

@@ -24,11 +24,12 @@
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 use std::hash::{Hash, Hasher};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::thread;
 use std::time::Instant;
 
 use oncegate_core::hex;
+use parking_lot::{Mutex, MutexGuard};
 use sha2::{Digest, Sha256};
 use wasmtime::{CacheStore, Engine};
 
@@ -83,7 +84,7 @@ impl FunctionCache {
 
     /// The functions of a component, shared by all tasks that are loading it.
     pub(crate) fn functions(&self, engine: &Engine, digest: &ContentDigest) -> Arc<Functions> {
-        let mut loading = lock(&self.loading);
+        let mut loading = self.loading.lock();
         loading.retain(|_, functions| functions.strong_count() > 0);
         if let Some(functions) = loading.get(digest).and_then(Weak::upgrade) {
             return functions;
@@ -103,7 +104,7 @@ impl FunctionCache {
         origin: Origin,
         compile: impl FnOnce() -> Result<T, E>,
     ) -> Result<T, E> {
-        let _lock = lock(&self.compile_lock);
+        let _lock = self.compile_lock.lock();
         functions.state().reset_counts();
         let _guard = self.store.activate(functions);
         let started = Instant::now();
@@ -215,13 +216,13 @@ impl Functions {
     }
 
     fn state(&self) -> MutexGuard<'_, CompileState> {
-        lock(&self.state)
+        self.state.lock()
     }
 }
 
 impl Drop for Functions {
     fn drop(&mut self) {
-        let state = self.state.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let state = self.state.get_mut();
         let Some(file) = &self.file else { return };
         // A function's cache key can differ when the compiler's worker took the function before it
         // from the cache. So one in eight is new in the second run, and hardly any later.
@@ -252,12 +253,12 @@ impl std::fmt::Debug for CompilerStore {
 impl CompilerStore {
     /// Serves from `functions` until the guard is dropped.
     fn activate(&self, functions: &Arc<Functions>) -> StoreGuard<'_> {
-        *lock(&self.0) = Some(functions.clone());
+        *self.0.lock() = Some(functions.clone());
         StoreGuard(self)
     }
 
     fn functions(&self) -> Option<Arc<Functions>> {
-        lock(&self.0).clone()
+        self.0.lock().clone()
     }
 }
 
@@ -265,7 +266,7 @@ struct StoreGuard<'a>(&'a CompilerStore);
 
 impl Drop for StoreGuard<'_> {
     fn drop(&mut self) {
-        *lock(&self.0.0) = None;
+        *self.0.0.lock() = None;
     }
 }
 
@@ -281,9 +282,4 @@ impl CacheStore for CompilerStore {
         state.missing += 1;
         true
     }
-}
-
-/// Ignores poisoning: a panic cannot leave these values inconsistent.
-fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,8 +1,9 @@
 //! The environment that all instances of a plugin share.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use regex::Regex;
 
 use crate::frozen::FrozenTime;
@@ -63,6 +64,6 @@ impl RegexCache {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<String, Regex>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

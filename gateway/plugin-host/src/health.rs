@@ -7,7 +7,9 @@ use std::collections::VecDeque;
 use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::error::DeriveError;
 use crate::request::{Answer, Request};
@@ -115,7 +117,7 @@ impl HealthTracker {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<VecDeque<FailedCall>>> {
-        self.failed.lock().unwrap_or_else(PoisonError::into_inner)
+        self.failed.lock()
     }
 }
 

@@ -11,7 +11,8 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::hash::{BuildHasher, RandomState};
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 use crate::canonical::{Json, JsonError, Pointer, array_index};
 use crate::json_scanner::{Scanner, Span, is_space};
@@ -56,7 +57,7 @@ impl Outline {
 
     /// The position of the value at `pointer`. `text` is the one that the outline was made of.
     pub(crate) fn find(&self, text: &[u8], pointer: &Pointer) -> Result<Option<Span>, JsonError> {
-        let mut indexed = self.indexed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut indexed = self.indexed.lock();
         let mut span = self.root.clone();
         for (depth, step) in pointer.steps().enumerate() {
             if depth == STEPS_MAX {
@@ -81,7 +82,7 @@ impl Outline {
 
     /// Forgets the index, unless it is small beside the text.
     pub(crate) fn trim(&self) {
-        let mut indexed = self.indexed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut indexed = self.indexed.lock();
         let counts = indexed.values().map(|children| match children {
             Children::Items(ends) => ends.len(),
             Children::Members(_, members) => members.len(),

@@ -1,6 +1,7 @@
 //! The request and the upstream response as plugins and parts see them.
 
 use std::net::{IpAddr, Ipv6Addr};
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -86,6 +87,10 @@ pub struct BodyCache {
     pub(crate) was_read: AtomicBool,
     pub(crate) parsers: Parsers,
 }
+
+// Part of the released API. The locks of `parking_lot` do not imply them.
+impl UnwindSafe for BodyCache {}
+impl RefUnwindSafe for BodyCache {}
 
 /// The release whose parsers read the body. Stored records depend on where those of a release fail.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -12,7 +12,8 @@
 //! - Idle instances never block a call: when no slot is free, the oldest is evicted.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::instance::Instance;
 
@@ -71,6 +72,6 @@ impl IdlePool {
     }
 
     fn lock(&self) -> MutexGuard<'_, VecDeque<IdleInstance>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

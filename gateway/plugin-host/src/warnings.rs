@@ -4,8 +4,9 @@
 //! a JSON object". The host knows the real cause, and logs it once.
 
 use std::fmt;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::text::one_line;
 
@@ -102,7 +103,7 @@ impl Warnings {
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<Warning>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -16,13 +16,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::fs::MetadataExt;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::path::{Component, Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use notify::event::{AccessKind, AccessMode};
 use notify::{EventKind, RecommendedWatcher, RecursiveMode, Watcher as _};
 use oncegate_config::files::{FILES_MAX, is_policy_file};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
@@ -48,6 +50,10 @@ pub struct Watcher {
     shared: Arc<Shared>,
     task: JoinHandle<()>,
 }
+
+// Part of the released API. The locks of `parking_lot` do not imply them.
+impl UnwindSafe for Watcher {}
+impl RefUnwindSafe for Watcher {}
 
 #[derive(Debug, Default)]
 struct Shared {
@@ -131,8 +137,7 @@ async fn wait_for_quiet(events: &Notify, debounce: Debounce) {
 impl Shared {
     /// Rebuilds the watch, for new paths or for the current ones.
     fn rewatch(self: &Arc<Self>, paths: Option<Vec<PathBuf>>) -> io::Result<()> {
-        // Poisoning is harmless, because the value is replaced in one assignment.
-        let mut active = self.active.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut active = self.active.lock();
         // Replacing the watcher drops its queued events. Without new paths, a signal follows
         // anyway. With new paths, the file stamps reveal a lost change.
         let changed = paths.is_some() && file_stamps(&active.paths) != active.stamps;

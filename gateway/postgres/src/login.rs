@@ -1,9 +1,10 @@
 //! Opens a connection to one server, with the attempts that libpq makes for each TLS mode.
 
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 use tokio_postgres::config::SslMode;
@@ -32,11 +33,11 @@ pub struct LastWarning(Arc<Mutex<Option<String>>>);
 impl LastWarning {
     /// Returns it, and forgets it.
     pub fn take(&self) -> Option<String> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.0.lock().take()
     }
 
     fn set(&self, message: &str) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(message.to_owned());
+        *self.0.lock() = Some(message.to_owned());
     }
 }
 

@@ -60,9 +60,10 @@ mod status;
 mod tables;
 mod writer;
 
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::thread;
 use std::time::Duration;
 
@@ -70,6 +71,7 @@ use futures::future::BoxFuture;
 use oncegate_core::{
     Fence, Identity, OwnerToken, Record, Reserve, ReserveVerdict, Timestamp, unhex,
 };
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::{oneshot, watch};
 
 pub use self::backup::{BACKUP_MEMO, Backup};
@@ -143,6 +145,10 @@ pub struct EmbeddedStore {
     /// `None` after `close`. The lock is never held across an await.
     open: RwLock<Option<Handles>>,
 }
+
+// Part of the released API. The locks of `parking_lot` do not imply them.
+impl UnwindSafe for EmbeddedStore {}
+impl RefUnwindSafe for EmbeddedStore {}
 
 struct Handles {
     queue: SyncSender<Message>,
@@ -241,7 +247,7 @@ impl EmbeddedStore {
     }
 
     fn send(&self, message: Message) -> Result<(), Error> {
-        let open = self.open.read().unwrap_or_else(PoisonError::into_inner);
+        let open = self.open.read();
         let queue = &open.as_ref().ok_or_else(Error::closed)?.queue;
         queue.try_send(message).map_err(|refused| match refused {
             TrySendError::Full(_) => Error::unavailable("the store's queue is full"),
@@ -256,7 +262,7 @@ impl EmbeddedStore {
     }
 
     fn disk(&self) -> Result<Disk, Error> {
-        let open = self.open.read().unwrap_or_else(PoisonError::into_inner);
+        let open = self.open.read();
         let shared_disk = &open.as_ref().ok_or_else(Error::closed)?.shared_disk;
         shared_disk
             .disk()
@@ -264,7 +270,7 @@ impl EmbeddedStore {
     }
 
     fn now(&self) -> Timestamp {
-        self.clock.lock().unwrap_or_else(PoisonError::into_inner).now()
+        self.clock.lock().now()
     }
 
     /// Runs a read on the blocking pool. It sees only synced records.
@@ -448,7 +454,7 @@ impl Store for EmbeddedStore {
     fn close<'a>(&'a self) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             // The writer ends when its queue is dropped.
-            let open = self.open.write().unwrap_or_else(PoisonError::into_inner).take();
+            let open = self.open.write().take();
             // Cleared here too, in case the writer has panicked.
             if let Some(open) = open {
                 open.shared_disk.clear();
@@ -482,7 +488,7 @@ mod tests {
         let clock = store.clock.clone();
         let (sent, died);
         {
-            let held = clock.lock().expect("whole");
+            let held = clock.lock();
             let (reply, answer) = oneshot::channel();
             let event = oncegate_core::Event::Reserve(reserve());
             store.send(Message::Sweep { reply: oneshot::channel().0 }).expect("queued");

@@ -1,10 +1,12 @@
 //! A store wrapper for tests that injects network faults: lost calls, lost verdicts and delays.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::sync::Arc;
 use std::time::Duration;
 
 use oncegate_core::{Identity, Reserve, ReserveVerdict};
+use parking_lot::Mutex;
 
 use crate::internal::{event_methods, forward};
 use crate::{Certainty, Error, ErrorKind, Label, Store, StoreFuture, TypedEvent, apply};
@@ -28,6 +30,10 @@ pub enum Fault {
 #[derive(Clone, Debug, Default)]
 pub struct FaultPlan(Arc<Mutex<VecDeque<Fault>>>);
 
+// Part of the released API. The locks of `parking_lot` do not imply them.
+impl UnwindSafe for FaultPlan {}
+impl RefUnwindSafe for FaultPlan {}
+
 impl FaultPlan {
     /// One fault for each event call. Other calls, such as `peek` and `scan`, never get a fault.
     pub fn of(faults: impl IntoIterator<Item = Fault>) -> Self {
@@ -38,11 +44,11 @@ impl FaultPlan {
 
     /// Appends more faults.
     pub fn then(&self, faults: impl IntoIterator<Item = Fault>) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).extend(faults);
+        self.0.lock().extend(faults);
     }
 
     fn next(&self) -> Fault {
-        let next = self.0.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
+        let next = self.0.lock().pop_front();
         next.unwrap_or(Fault::None)
     }
 }

@@ -4,13 +4,14 @@
 //! gateway does not offer it.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use oncegate_core::{
     Fence, Identity, Next, OwnerToken, Record, Reserve, ReserveVerdict, Timestamp,
 };
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::clock::MonotonicClock;
 use crate::internal::event_methods;
@@ -26,6 +27,10 @@ use crate::{
 pub struct MemoryStore {
     inner: Mutex<Inner>,
 }
+
+// Part of the released API. The locks of `parking_lot` do not imply them.
+impl UnwindSafe for MemoryStore {}
+impl RefUnwindSafe for MemoryStore {}
 
 struct Inner {
     clock: MonotonicClock,
@@ -80,8 +85,7 @@ impl MemoryStore {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        // A panic cannot leave a partial update, so poisoning can be ignored.
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
     fn open(&self) -> Result<MutexGuard<'_, Inner>, Error> {

@@ -35,13 +35,14 @@ mod sweep;
 mod table;
 mod watchers;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
 use oncegate_core::{Fence, Identity, OwnerToken, Record, Reserve, ReserveVerdict, Timestamp};
 use oncegate_postgres::internal::Database;
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use self::checks::Requirements;
@@ -209,7 +210,7 @@ impl PostgresStore {
 
     /// Fails only after [`Store::close`].
     fn unless_closed<T: Send + 'static>(&self, result: T) -> StoreFuture<'static, T> {
-        let is_closed = self.tasks.lock().unwrap_or_else(PoisonError::into_inner).is_empty();
+        let is_closed = self.tasks.lock().is_empty();
         Box::pin(std::future::ready(if is_closed { Err(Error::closed()) } else { Ok(result) }))
     }
 }
@@ -372,8 +373,7 @@ impl Store for PostgresStore {
         Box::pin(async move {
             self.monitor.pool.close();
             self.watchers.close();
-            let mut tasks =
-                std::mem::take(&mut *self.tasks.lock().unwrap_or_else(PoisonError::into_inner));
+            let mut tasks = std::mem::take(&mut *self.tasks.lock());
             tasks.shutdown().await;
         })
     }

@@ -51,13 +51,14 @@ mod label;
 mod message;
 
 use std::collections::HashSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use oncegate_core::{
     Answer, Ending, Fence, Fingerprint, Finish, FinishVerdict, Identity, OwnerToken, Reassert,
     ReassertVerdict, Record, Reserve, ReserveVerdict, Resolution, Resolve, ResolveVerdict, State,
     UnknownReason,
 };
+use parking_lot::Mutex;
 
 use self::compression::COMPRESS_ABOVE;
 use self::envelope::{AnswerKind, CAUSES_MAX, is_sealed};
@@ -121,7 +122,7 @@ impl SealedStore {
 
     /// Logs each cause once, without the identity. The caller's verdict is counted elsewhere.
     fn log_once(&self, OpenError(cause): OpenError) {
-        let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = self.logged.lock();
         if logged.len() < CAUSES_MAX && logged.insert(cause.clone()) {
             tracing::error!(
                 cause,

@@ -1,12 +1,13 @@
 //! A join shows a retry no more than a replay would, and shows the store no more than a record would.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use oncegate_test_support::gateway::Launch;
 use oncegate_test_support::live::Version::{Http1, Http2};
 use oncegate_test_support::live::{LiveWorld, Reader};
 use oncegate_test_support::proxy::{FaultProxy, Network};
 use oncegate_test_support::{Request, StoreKind, case};
+use parking_lot::Mutex;
 
 use super::waiting;
 use crate::streams::{EVENTS, ONE, TWO, begin};
@@ -142,9 +143,7 @@ async fn a_sealed_store_never_sees_a_joined_stream_in_clear() {
         let mut joined = world.join(Http2, &world.gateways[1], &resumed).await;
         call.send("data: canary-live\n\n").await;
         joined.reads("data: canary-early\n\ndata: canary-live\n\n").await;
-        let shows = |text: &str| {
-            String::from_utf8_lossy(&traffic.lock().expect("no filter panics")).contains(text)
-        };
+        let shows = |text: &str| String::from_utf8_lossy(&traffic.lock()).contains(text);
         assert_eq!(shows("canary-live"), !is_sealed);
         call.end_with(&[("x-sum", "canary-trailer")]).await;
         assert_eq!(joined.finish().await.trailers.one("x-sum"), Some("canary-trailer"));
@@ -162,7 +161,7 @@ fn recording(traffic: &Arc<Mutex<Vec<u8>>>) -> Network {
     let filter = move || -> oncegate_test_support::proxy::Filter {
         let traffic = Arc::clone(&traffic);
         Box::new(move |_, chunk| {
-            traffic.lock().expect("no filter panics").extend_from_slice(chunk);
+            traffic.lock().extend_from_slice(chunk);
             None
         })
     };

@@ -4,7 +4,7 @@ use std::io::Read;
 use std::net;
 use std::net::SocketAddr;
 use std::os::fd::AsFd;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use oncegate_test_support::certificates::Certificates;
@@ -13,6 +13,7 @@ use oncegate_test_support::upstream::End;
 use oncegate_test_support::wait::patiently;
 use oncegate_test_support::world::{KEY, payment};
 use oncegate_test_support::{Reply, Request, Upstream};
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
@@ -26,12 +27,12 @@ struct Runs(Arc<Mutex<Vec<(String, Instant)>>>);
 
 impl Runs {
     fn of(&self, wanted: &str) -> usize {
-        self.0.lock().expect("no panic").iter().filter(|(key, _)| key == wanted).count()
+        self.0.lock().iter().filter(|(key, _)| key == wanted).count()
     }
 
     /// The time of the last execution.
     fn last(&self) -> Instant {
-        self.0.lock().expect("no panic").last().expect("an execution").1
+        self.0.lock().last().expect("an execution").1
     }
 
     /// Reads a request and executes it. Returns false if no complete request came.
@@ -42,7 +43,7 @@ impl Runs {
             return false;
         }
         let key = head.headers.one("Idempotency-Key").unwrap_or_default().to_owned();
-        self.0.lock().expect("no panic").push((key, Instant::now()));
+        self.0.lock().push((key, Instant::now()));
         true
     }
 }

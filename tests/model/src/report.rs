@@ -1,9 +1,10 @@
 //! Runs all searches and reports their results.
 
 use std::fmt;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
+
+use parking_lot::Mutex;
 
 use crate::action::{ActionDisplay, name_of};
 use crate::model::Model;
@@ -46,12 +47,12 @@ fn search_all(models: &[Model]) -> Vec<SearchResult> {
                     let n = next.fetch_add(1, Ordering::Relaxed);
                     let Some(model) = models.get(n) else { return };
                     let one = search(model);
-                    found.lock().expect("no searcher panicked").push((n, one));
+                    found.lock().push((n, one));
                 }
             });
         }
     });
-    let mut found = found.into_inner().expect("no searcher panicked");
+    let mut found = found.into_inner();
     found.sort_by_key(|(n, _)| *n);
     found.into_iter().map(|(_, one)| one).collect()
 }

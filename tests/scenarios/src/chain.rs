@@ -44,8 +44,8 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -61,6 +61,7 @@ use oncegate_test_support::gateway::{Gateway, Launch, binary};
 use oncegate_test_support::policy::{Policy, Route};
 use oncegate_test_support::store::Store;
 use oncegate_test_support::wait::patiently;
+use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
@@ -471,11 +472,11 @@ struct Ledger {
 
 impl Ledger {
     fn charges(&self) -> usize {
-        self.charges.lock().expect("no charge panics").len()
+        self.charges.lock().len()
     }
 
     fn charge(&self, key: Option<&HeaderValue>) -> usize {
-        let mut charges = self.charges.lock().expect("no charge panics");
+        let mut charges = self.charges.lock();
         charges.push(key.cloned());
         charges.len()
     }

@@ -8,9 +8,10 @@ use std::future::pending;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -240,7 +241,7 @@ impl Drop for FaultProxy {
 
 impl Shared {
     fn armed(&self) -> MutexGuard<'_, Option<Armed>> {
-        self.armed.lock().expect("nothing panics under this lock")
+        self.armed.lock()
     }
 
     /// If the cut is in this chunk: how many bytes pass first, and the fault.
@@ -346,10 +347,7 @@ impl Connection {
                 }
             }
             let mut chunk = &buffer[..length];
-            let filtered = self
-                .filter
-                .as_ref()
-                .and_then(|filter| filter.lock().expect("no filter panics")(toward, chunk));
+            let filtered = self.filter.as_ref().and_then(|filter| filter.lock()(toward, chunk));
             let fault = filtered.or_else(|| self.shared.find_cut(toward, self.number, chunk));
             if let Some((unharmed, how)) = fault {
                 to.write_all(&chunk[..unharmed]).await?;

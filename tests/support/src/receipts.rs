@@ -1,7 +1,9 @@
 //! An API that keeps receipts, and whose answers a test can damage after their commit.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use crate::upstream::{End, Execution};
 use crate::{Gateway, Reply, Request, Upstream};
@@ -35,7 +37,7 @@ impl Shop {
     }
 
     fn handle(&self, request: &Execution) -> Reply {
-        let mut books = self.0.lock().expect("no panic");
+        let mut books = self.0.lock();
         let sent = receipt_of(request).unwrap_or_default();
         let pairs: Vec<_> = sent.split(", ").filter_map(|one| one.split_once('.')).collect();
         let found = pairs.iter().find_map(|(id, _)| Some((id, books.receipts.get(*id)?.clone())));
@@ -60,12 +62,12 @@ impl Shop {
 
     /// The next request commits, and its answer is replaced.
     pub fn then(&self, damage: impl FnOnce(Reply) -> Reply + Send + 'static) {
-        self.0.lock().expect("no panic").damages.insert(0, Box::new(damage));
+        self.0.lock().damages.insert(0, Box::new(damage));
     }
 
     /// Makes each answer from the number of its order.
     pub fn answer_with(&self, answer: impl Fn(usize) -> Reply + Send + 'static) {
-        self.0.lock().expect("no panic").answer = Some(Box::new(answer));
+        self.0.lock().answer = Some(Box::new(answer));
     }
 
     /// Leaves the key without an outcome: the request commits, and its resend is refused.
@@ -78,7 +80,7 @@ impl Shop {
 
     /// How many effects there are.
     pub fn orders(&self) -> usize {
-        self.0.lock().expect("no panic").orders
+        self.0.lock().orders
     }
 }
 

@@ -5,8 +5,10 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+
+use parking_lot::Mutex;
 
 use crate::proxy::{FaultProxy, Filter, How, Network, Toward};
 use crate::wait::{Gate, patiently};
@@ -51,12 +53,12 @@ impl RedisWire {
 
     /// The commands that have travelled so far, by name in capitals, and see [`LEDGER`].
     pub fn commands(&self) -> BTreeMap<String, usize> {
-        self.tap.commands.lock().expect("no tap panics").clone()
+        self.tap.commands.lock().clone()
     }
 
     /// Starts counting anew. Returns the commands up to now.
     pub fn reset(&self) -> BTreeMap<String, usize> {
-        std::mem::take(&mut self.tap.commands.lock().expect("no tap panics"))
+        std::mem::take(&mut self.tap.commands.lock())
     }
 
     /// The answer to the next script call is lost, and its connection with it.
@@ -98,7 +100,7 @@ fn filter(tap: Arc<Tap>) -> Filter {
         while let Some((name, length)) = parse_command(&buffer) {
             // Only a script call touches a record; a ping keeps its reply.
             let is_script = name.starts_with("EVAL");
-            *tap.commands.lock().expect("no tap panics").entry(name).or_default() += 1;
+            *tap.commands.lock().entry(name).or_default() += 1;
             if is_script && count_down(&tap.held_in) {
                 tap.held.open();
                 return Some((chunk.len().saturating_sub(buffer.len()), How::Stall));

@@ -1,7 +1,9 @@
 //! An [`Upstream`] for suites that run many operations at a time: it counts and holds each by its name.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::upstream::{Execution, Reply, Upstream};
 use crate::wait::Gate;
@@ -96,7 +98,7 @@ impl Drop for Hold {
 }
 
 fn locked(operations: &Operations) -> MutexGuard<'_, HashMap<String, Operation>> {
-    operations.lock().expect("nothing panics with the lock")
+    operations.lock()
 }
 
 #[cfg(test)]

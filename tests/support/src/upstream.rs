@@ -10,9 +10,10 @@
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::watch;
@@ -290,8 +291,8 @@ struct Shared {
 
 impl Shared {
     fn reply_to(&self, execution: &Execution) -> Reply {
-        let queued = self.queue.lock().expect("no test panics while scripting").pop_front();
-        queued.unwrap_or_else(|| (self.behaviour.lock().expect("no behaviour panics"))(execution))
+        let queued = self.queue.lock().pop_front();
+        queued.unwrap_or_else(|| (self.behaviour.lock())(execution))
     }
 }
 
@@ -362,12 +363,12 @@ impl Upstream {
 
     /// The next call without a reply yet gets this one; several queue up.
     pub fn next(&self, reply: Reply) {
-        self.shared.queue.lock().expect("no test panics while scripting").push_back(reply);
+        self.shared.queue.lock().push_back(reply);
     }
 
     /// Every call that finds the queue empty is answered by this.
     pub fn always(&self, behaviour: impl Fn(&Execution) -> Reply + Send + Sync + 'static) {
-        *self.shared.behaviour.lock().expect("no behaviour panics") = Box::new(behaviour);
+        *self.shared.behaviour.lock() = Box::new(behaviour);
     }
 
     /// What has been seen so far.

@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
@@ -15,6 +15,7 @@ use oncegate_conformance::http1::Cut;
 use oncegate_conformance::run::{Limits, Outcome, Report, run};
 use oncegate_conformance::trial::Clock;
 use oncegate_conformance::{Description, Level, report};
+use parking_lot::Mutex;
 
 /// Most of a run is waiting.
 const THREADS: usize = 4;
@@ -172,7 +173,7 @@ struct Payments {
 
 impl Clock for RunsAgain {
     fn pause(&self, _: Duration) {
-        let payments = &mut *self.0.lock().expect("no panic");
+        let payments = &mut *self.0.lock();
         payments.done.append(&mut payments.running);
     }
 }
@@ -188,7 +189,7 @@ impl RunsAgain {
         let length = header("Content-Length: ").parse().unwrap_or(0);
         reader.take(length).read_to_string(&mut body).expect("a body");
         let client = header("X-Api-Key: ").to_owned();
-        let payments = &mut *self.0.lock().expect("no panic");
+        let payments = &mut *self.0.lock();
         let key = header("Idempotency-Key: ");
         let number =
             if let Some((reference, _)) = header("GET /payments?reference=").split_once(' ') {

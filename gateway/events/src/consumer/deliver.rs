@@ -1,9 +1,10 @@
 //! One step in the delivery of a record: an attempt, or its dead letter.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -146,7 +147,7 @@ impl Delivery {
     }
 
     fn failed(&self, queued: &mut QueuedRecord, after: Option<Duration>, reason: &str) -> Step {
-        if self.warnings.lock().expect("no thread panics with the lock").is_due() {
+        if self.warnings.lock().is_due() {
             let (consumer, record) = (&self.consumer.name, queued.record.place());
             tracing::warn!(consumer, record, "an event failed: {reason}");
         }

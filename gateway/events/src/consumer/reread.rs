@@ -1,8 +1,9 @@
 //! Reads the records of a [`Gap`] from their topic again.
 
 use std::ops::ControlFlow;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 
 use super::queue::Gap;
@@ -28,7 +29,7 @@ impl Rereader {
         let (this, ticket, last, key) =
             (Arc::clone(self), gap.ticket.clone(), gap.last, gap.key.clone());
         let read = spawn_blocking(move || {
-            let mut scanner = this.scanner.lock().expect("no thread panics with the lock");
+            let mut scanner = this.scanner.lock();
             let bytes_max = this.consumer.memory / 64;
             let scanner = match &mut *scanner {
                 Some(scanner) => scanner,

@@ -1,10 +1,11 @@
 //! Background checks of a consumer: records that it never receives, and a deduplication window that
 //! is too short for its topics.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -32,7 +33,7 @@ pub(super) fn watch_pending(
     let name = consumer.name.clone();
     thread::spawn(move || {
         while !stop.is_cancelled() {
-            let owned = progress.lock().expect("no thread panics with the lock").owned();
+            let owned = progress.lock().owned();
             let mut pending = Vec::new();
             let read = scanner.pending(
                 &owned,
@@ -42,7 +43,7 @@ pub(super) fn watch_pending(
             );
             match read {
                 Ok(()) => {
-                    let mut progress = progress.lock().expect("no thread panics with the lock");
+                    let mut progress = progress.lock();
                     progress.set_pending(pending);
                 }
                 Err(error) => {

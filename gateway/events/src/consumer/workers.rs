@@ -3,9 +3,10 @@
 //! A worker takes the next record as soon as it finishes one, so no other task has to be woken.
 
 use std::mem;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
@@ -68,11 +69,11 @@ impl Workers {
     }
 
     fn state(&self) -> MutexGuard<'_, WorkerState> {
-        self.state.lock().expect("no thread panics with the lock")
+        self.state.lock()
     }
 
     fn progress(&self) -> MutexGuard<'_, Progress> {
-        self.progress.lock().expect("no thread panics with the lock")
+        self.progress.lock()
     }
 
     /// Queues a record, and starts a worker if one may run. Returns whether to read more.

@@ -2,8 +2,10 @@
 
 use std::convert::Infallible;
 use std::ops::ControlFlow;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::SystemTime;
+
+use parking_lot::Mutex;
 
 use super::types::{Group, Offsets, ReadError, Record, Settings, Topic, WriteError};
 use crate::event::Header;

@@ -3,10 +3,11 @@
 //! A request without a connection only reports a timeout. The cause comes through the callback.
 
 use std::error::Error;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use rdkafka::client::{ClientContext, OAuthToken};
 use rdkafka::consumer::ConsumerContext;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
@@ -52,7 +53,7 @@ impl Context {
     }
 
     fn errors(&self) -> MutexGuard<'_, Errors> {
-        self.0.errors.lock().expect("no thread panics with the lock")
+        self.0.errors.lock()
     }
 
     /// Notes that the broker has answered a request.

@@ -5,10 +5,11 @@
 //! partitions. Until then the client makes no further callback, just as if this one were slow.
 
 use std::error::Error;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::thread;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use rdkafka::client::{ClientContext, OAuthToken};
 use rdkafka::consumer::{
     BaseConsumer, CommitMode, Consumer, ConsumerContext, RebalanceProtocol, StreamConsumer,
@@ -57,7 +58,7 @@ impl ConsumerContext for Member {
     /// Without this, the last offset before a quiet time would stay uncommitted.
     fn commit_callback(&self, result: KafkaResult<()>, _: &TopicPartitionList) {
         if result.is_err() {
-            self.progress.lock().expect("no thread panics with the lock").commit_again();
+            self.progress.lock().commit_again();
         }
     }
 
@@ -87,7 +88,7 @@ impl Member {
     }
 
     fn pending(&self) -> MutexGuard<'_, PendingAssignment> {
-        self.pending.lock().expect("no thread panics with the lock")
+        self.pending.lock()
     }
 
     /// Starts a thread that fetches the committed offsets. An empty assignment needs none, nor does
@@ -153,7 +154,7 @@ impl Member {
     }
 
     fn assign(&self, consumer: &impl Consumer<Self>, partitions: &TopicPartitionList) {
-        let mut progress = self.progress.lock().expect("no thread panics with the lock");
+        let mut progress = self.progress.lock();
         progress.is_member = true;
         self.client.has_worked();
         for partition in partitions.elements() {
@@ -171,7 +172,7 @@ impl Member {
 
     /// Commits the finished offsets unless the assignment is lost, and unassigns the partitions.
     fn on_revoked(&self, consumer: &BaseConsumer<Self>, partitions: &TopicPartitionList) {
-        let mut progress = self.progress.lock().expect("no thread panics with the lock");
+        let mut progress = self.progress.lock();
         let finished = progress.take_finished();
         if !finished.is_empty() && !consumer.assignment_lost() {
             // Asynchronous, because a wait would take minutes without a broker. If it fails, the

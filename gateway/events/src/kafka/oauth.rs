@@ -3,7 +3,7 @@
 //! `librdkafka` asks for a token when four fifths of the last one's life have passed, and ten
 //! seconds after a failure. It asks on the thread that polls, so the wait for the endpoint is short.
 
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -13,6 +13,7 @@ use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use http::uri::Scheme;
 use http::{HeaderValue, Request, header};
 use http_body_util::{BodyExt as _, Full, Limited};
+use parking_lot::Mutex;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use rdkafka::client::OAuthToken;
 
@@ -75,7 +76,7 @@ impl Tokens {
     }
 
     fn valid(&self) -> Option<OAuthToken> {
-        let latest = self.latest.lock().expect("no thread panics with the lock").clone();
+        let latest = self.latest.lock().clone();
         // Each call comes sooner than the one before, so the last second is not used.
         let soon = SystemTime::now() + Duration::from_secs(1);
         let (token, expires) = latest.filter(|(_, expires)| *expires > soon)?;
@@ -89,7 +90,7 @@ impl Tokens {
             runtime.block_on(async { tokio::time::timeout(REQUEST_TIMEOUT, self.fetch()).await });
         runtime.shutdown_background();
         let token = token.context("no answer in time")??;
-        *self.latest.lock().expect("no thread panics with the lock") = Some(token);
+        *self.latest.lock() = Some(token);
         Ok(())
     }
 

@@ -2,8 +2,9 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use prometheus_client::metrics::gauge::Gauge;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -49,8 +50,7 @@ impl ConnectionLimiter {
 impl ConnectionPermit {
     /// Counts the connection for its client network. Returns `false` if that already has `limit`.
     pub(super) fn try_register(&mut self, network: IpAddr, limit: usize) -> bool {
-        let mut per_network =
-            self.limiter.per_network.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut per_network = self.limiter.per_network.lock();
         let count = per_network.entry(network).or_default();
         if *count >= limit {
             return false;
@@ -79,7 +79,7 @@ impl Pressure {
     pub(super) fn is_high(&self) -> bool {
         let is_most = |taken: usize, of: usize| taken >= of - of / 4;
         let taken = self.limiter.total - self.limiter.free.available_permits();
-        let per_network = self.limiter.per_network.lock().unwrap_or_else(PoisonError::into_inner);
+        let per_network = self.limiter.per_network.lock();
         let in_network = per_network.get(&self.network).copied().unwrap_or_default();
         is_most(taken, self.limiter.total) || is_most(in_network, self.limit)
     }
@@ -89,8 +89,7 @@ impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         self.limiter.open.dec();
         let Some(network) = self.network else { return };
-        let mut per_network =
-            self.limiter.per_network.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut per_network = self.limiter.per_network.lock();
         if let Some(count) = per_network.get_mut(&network) {
             *count -= 1;
             if *count == 0 {

@@ -2,11 +2,12 @@
 //! service knows which requests are running and which have a response.
 
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::task::AtomicWaker;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -130,7 +131,7 @@ impl ConnectionState {
         if self.is_busy() {
             return Some(now + limit.max(BUSY_RECHECK));
         }
-        let since = *self.idle_since.lock().unwrap_or_else(PoisonError::into_inner);
+        let since = *self.idle_since.lock();
         Some(since + limit).filter(|until| *until > now)
     }
 
@@ -149,12 +150,12 @@ impl ConnectionState {
 
     /// Stores the stream of a parked connection. hyper believes that it is closed.
     pub(super) fn park(&self, stream: Option<Box<dyn Transport>>) {
-        *self.parked_stream.lock().unwrap_or_else(PoisonError::into_inner) = stream;
+        *self.parked_stream.lock() = stream;
     }
 
     /// Takes the stream back, if the connection is parked.
     pub(super) fn take_parked(&self) -> Option<Box<dyn Transport>> {
-        self.parked_stream.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.parked_stream.lock().take()
     }
 
     /// Notes that the head after `before` requests is refused. Its response is the connection's
@@ -197,7 +198,7 @@ impl ConnectionState {
     /// minute close an HTTP/2 connection.
     pub(super) fn count_reset(&self, limit: usize) {
         const WINDOW: Duration = Duration::from_secs(60);
-        let mut resets = self.resets.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut resets = self.resets.lock();
         if resets.0.elapsed() > WINDOW {
             *resets = (Instant::now(), 0);
         }
@@ -214,7 +215,7 @@ pub(super) struct RequestGuard(Arc<ConnectionState>);
 
 impl Drop for RequestGuard {
     fn drop(&mut self) {
-        *self.0.idle_since.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+        *self.0.idle_since.lock() = Instant::now();
         if self.0.running.fetch_sub(1, Ordering::Relaxed) == 1 {
             self.0.driver.wake();
         }

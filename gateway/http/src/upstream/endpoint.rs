@@ -7,12 +7,13 @@
 //! task closes it ([`Pool::close_idle`]).
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use http::{Request, Response, Version, header};
 use oncegate_policy::internal::UpstreamOptions;
 use oncegate_policy::{Endpoint as EndpointConfig, Protocol, Upstream};
+use parking_lot::{Mutex, MutexGuard};
 use rustls::ClientConfig;
 use tokio::runtime::{Handle, Id};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -325,7 +326,7 @@ impl Endpoint {
     }
 
     fn pool(&self) -> MutexGuard<'_, Pool> {
-        self.pool.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pool.lock()
     }
 }
 

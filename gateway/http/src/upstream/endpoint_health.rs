@@ -5,10 +5,10 @@
 //! because an attempt that is never sent does no harm.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use oncegate_policy::Upstream;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 pub(super) struct EndpointHealth {
@@ -37,7 +37,7 @@ impl EndpointHealth {
     }
 
     pub(super) fn is_available(&self) -> bool {
-        let failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+        let failures = self.failures.lock();
         let is_ejected = failures.ejected_until.is_some_and(|until| Instant::now() < until);
         !is_ejected && self.is_healthy()
     }
@@ -52,13 +52,13 @@ impl EndpointHealth {
 
     /// Any response counts as a success: its status depends on the request, not on the endpoint.
     pub(super) fn record_response(&self) {
-        *self.failures.lock().unwrap_or_else(PoisonError::into_inner) = Failures::default();
+        *self.failures.lock() = Failures::default();
     }
 
     /// Records that connecting failed, or that no response came. Returns `true` if this ejects the
     /// endpoint. After an ejection, the next failure ejects it again.
     pub(super) fn record_failure(&self) -> bool {
-        let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failures = self.failures.lock();
         failures.count += 1;
         let now = Instant::now();
         let was_available = failures.ejected_until.is_none_or(|until| until <= now);

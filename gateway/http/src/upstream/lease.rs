@@ -7,18 +7,24 @@
 //! before the body. Those requests are checked when they get their connection.
 
 use std::fmt;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// When the right to send ends, by this gateway's monotonic clock. Clones share the value, and
 /// lease renewals extend it.
 #[derive(Clone, Debug)]
 pub struct LeaseEnd(Arc<Mutex<Instant>>);
+
+// Part of the released API. The locks of `parking_lot` do not imply them.
+impl UnwindSafe for LeaseEnd {}
+impl RefUnwindSafe for LeaseEnd {}
 
 impl LeaseEnd {
     /// A lease that ends at `at`.
@@ -28,12 +34,12 @@ impl LeaseEnd {
 
     /// When the lease ends.
     pub fn at(&self) -> Instant {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.0.lock()
     }
 
     /// Changes when the lease ends.
     pub fn set(&self, at: Instant) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = at;
+        *self.0.lock() = at;
     }
 
     /// Whether the lease has ended.

@@ -2,12 +2,13 @@
 //! small, so they survive a dead pooled connection.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use axum::body::Body;
 use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
+use parking_lot::Mutex;
 
 /// The most bytes that are kept for resending.
 const BUFFER_MAX: usize = 64 << 10;
@@ -36,18 +37,14 @@ impl RewindableBody {
 
     /// Whether the body can still be sent from its start.
     pub(super) fn is_rewindable(&self) -> bool {
-        lock(&self.0).sent.is_some()
+        self.0.lock().sent.is_some()
     }
 
     /// Returns the body from its start. The previous reader must have been dropped.
     pub(super) fn send(&self) -> Body {
-        lock(&self.0).position = 0;
+        self.0.lock().position = 0;
         Body::new(BodyReader(Arc::clone(&self.0)))
     }
-}
-
-fn lock(state: &Mutex<RewindState>) -> MutexGuard<'_, RewindState> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl RewindState {
@@ -77,7 +74,7 @@ impl hyper::body::Body for BodyReader {
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        let mut state = lock(&self.0);
+        let mut state = self.0.lock();
         if let Some(data) = state.to_resend().first().cloned() {
             state.position += 1;
             return Poll::Ready(Some(Ok(Frame::data(data))));
@@ -93,12 +90,12 @@ impl hyper::body::Body for BodyReader {
     }
 
     fn is_end_stream(&self) -> bool {
-        let state = lock(&self.0);
+        let state = self.0.lock();
         state.to_resend().is_empty() && state.rest.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {
-        let state = lock(&self.0);
+        let state = self.0.lock();
         let to_resend: u64 = state.to_resend().iter().map(|data| data.len() as u64).sum();
         let mut hint = state.rest.size_hint();
         if let Some(upper) = hint.upper() {

@@ -4,7 +4,8 @@
 //! child. A thousand pointers into one batch therefore cost as much as one.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 use super::compact::{MARK, Text, Token};
 use super::flaw::{Flaw, JsonError};
@@ -62,7 +63,7 @@ impl Json {
 
     fn indexed_child<'a>(&self, parent: Text<'a>, step: &str) -> Option<Text<'a>> {
         let item = if parent.0[0] == b'[' { Some(array_index(step)?) } else { None };
-        let mut indexed = self.indexed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut indexed = self.indexed.lock();
         let starts = indexed
             .entry(parent.0.as_ptr().addr())
             .or_insert_with(|| parent.children().map(|child| child.start as u32).collect());

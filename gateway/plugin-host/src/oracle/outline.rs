@@ -2,7 +2,8 @@
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 use super::canonical::{Json, JsonError, Pointer, array_index};
 use crate::json_scanner::{Scanner, Span};
@@ -34,7 +35,7 @@ impl Outline {
 
     /// The position of the value at `pointer`. `text` is the one that the outline was made of.
     pub(crate) fn find(&self, text: &[u8], pointer: &Pointer) -> Result<Option<Span>, JsonError> {
-        let mut indexed = self.indexed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut indexed = self.indexed.lock();
         let mut span = self.root.clone();
         for (depth, step) in pointer.steps().enumerate() {
             if depth == STEPS_MAX {

@@ -5,12 +5,13 @@ pub(crate) mod composed;
 use std::collections::BTreeMap;
 use std::env;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use oncegate_plugin_host::{
     CompileCache, Host, Limits, LoadError, Plugin, PluginSource, Request, Wasi,
 };
+use parking_lot::Mutex;
 
 /// The component of a guest of this workspace.
 pub(crate) fn guest(package: &'static str) -> Bytes {
@@ -22,7 +23,7 @@ pub(crate) fn guest(package: &'static str) -> Bytes {
     let build =
         || oncegate_guest_build::component(package, &target()).expect("guest builds").into();
     // A test that could not build one must not hide why the next one cannot.
-    let mut built = BUILT.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut built = BUILT.lock();
     built.entry(package).or_insert_with(build).clone()
 }
 

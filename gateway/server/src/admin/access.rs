@@ -1,7 +1,7 @@
 //! Access control of the admin API: checks the token and refuses cross-origin requests.
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
 use arc_swap::ArcSwap;
@@ -12,6 +12,7 @@ use axum::response::{IntoResponse, Response};
 use http::uri::Authority;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 use oncegate_policy::Secret;
+use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 
 use super::rejection::Rejection;
@@ -80,7 +81,7 @@ impl AccessControl {
 
     fn refuse(&self) -> Rejection {
         self.gateway.metrics.unauthorized.inc();
-        let mut allowance = self.allowance.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut allowance = self.allowance.lock();
         let (left, at) = *allowance;
         let now = Instant::now();
         let earned = now.duration_since(at).as_secs_f64() * WRONG_PER_SECOND;

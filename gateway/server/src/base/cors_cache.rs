@@ -2,13 +2,13 @@
 //! responses and from preflights (`present/cors.rs`).
 
 use std::hash::{BuildHasher, Hash, RandomState};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use http::header::{
     ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_ORIGIN, HeaderMap, HeaderName,
     HeaderValue, VARY,
 };
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{AcquireError, Semaphore, SemaphorePermit};
 
 use crate::base::headers::{add_to_list, sole_value};
@@ -128,7 +128,7 @@ impl CorsCache {
 
     fn slot(&self, page: u64) -> MutexGuard<'_, Option<CacheEntry>> {
         let slot = &self.slots[(page % SLOTS as u64) as usize];
-        slot.lock().unwrap_or_else(PoisonError::into_inner)
+        slot.lock()
     }
 }
 

@@ -5,10 +5,11 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use oncegate_policy::Secret;
+use parking_lot::Mutex;
 
 const READ_EVERY: Duration = Duration::from_secs(1);
 
@@ -63,12 +64,12 @@ impl CredentialFiles {
 
     /// One message for each file that cannot be used now.
     pub(crate) fn problems(&self) -> Vec<String> {
-        self.problems.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
+        self.problems.lock().values().cloned().collect()
     }
 
     /// Logs a problem when it begins or changes.
     fn report(&self, setting: &'static str, problem: Option<&String>) {
-        let mut problems = self.problems.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut problems = self.problems.lock();
         let Some(problem) = problem else {
             problems.remove(setting);
             return;

@@ -2,7 +2,7 @@
 //! metrics, and the tasks that outlive their clients.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::SystemTime;
 
 use arc_swap::ArcSwap;
@@ -13,6 +13,7 @@ use oncegate_plugin_host::DeriveError;
 use oncegate_policy::internal::{StoreAddress, store_address};
 use oncegate_policy::{ProblemSettings, Settings};
 use oncegate_store::Store;
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -237,11 +238,11 @@ impl Gateway {
 
     /// The latest reload attempt, if there was one.
     pub(crate) fn last_reload(&self) -> Option<ReloadReport> {
-        self.last_reload.lock().unwrap_or_else(std::sync::PoisonError::into_inner).clone()
+        self.last_reload.lock().clone()
     }
 
     /// Remembers a reload attempt for the admin listener.
     pub(crate) fn remember_reload(&self, report: ReloadReport) {
-        *self.last_reload.lock().unwrap_or_else(std::sync::PoisonError::into_inner) = Some(report);
+        *self.last_reload.lock() = Some(report);
     }
 }

@@ -4,7 +4,6 @@ mod idle;
 mod tunnel;
 
 use std::pin::pin;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use axum::body::Body;
@@ -13,6 +12,7 @@ use http::{HeaderValue, Method, Response, header};
 use hyper::body::Body as _;
 use oncegate_http::upstream::{CallError, LeaseRanOut, LossCause, ResponseBody};
 use oncegate_policy::{Protocol as HttpVersion, Upstream};
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use self::idle::{Activity, ActivityBody};
@@ -214,7 +214,7 @@ pub(super) fn report_unprotected(context: &Context, why: PassReason) {
         return;
     }
     static LAST_LOG: Mutex<Option<(Instant, u64)>> = Mutex::new(None);
-    let mut last_log = LAST_LOG.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut last_log = LAST_LOG.lock();
     let now = Instant::now();
     match &mut *last_log {
         Some((at, unsaid)) if now < *at + LOG_EVERY => *unsaid += 1,

@@ -24,8 +24,8 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -39,6 +39,7 @@ use oncegate_store::internal::{event_methods, forward};
 use oncegate_store::{
     Ask, Certainty, Clock, Error, ErrorKind, Health, MemoryStore, Store, StoreFuture, apply,
 };
+use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::time::{Instant, sleep};
 
@@ -207,10 +208,6 @@ struct World {
     proxy: Mutex<proxy::Proxy>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl World {
     fn new() -> Self {
         let clock = Clock::manual(Timestamp(1_790_000_000_000_000));
@@ -228,7 +225,7 @@ impl World {
 
     fn log(&self, what: impl std::fmt::Display) {
         let at = self.started.elapsed();
-        let _ = writeln!(lock(&self.event_log), "{:9.3} {what}", at.as_secs_f64());
+        let _ = writeln!(self.event_log.lock(), "{:9.3} {what}", at.as_secs_f64());
     }
 
     fn are_faults_stopped(&self) -> bool {
@@ -238,7 +235,7 @@ impl World {
     /// Advances the store's clock by the time that has passed on tokio's.
     fn sync_clock(&self) {
         let elapsed = self.started.elapsed();
-        let mut synced = lock(&self.synced);
+        let mut synced = self.synced.lock();
         self.clock.pass(elapsed - *synced);
         *synced = elapsed;
     }
@@ -255,7 +252,7 @@ impl World {
     }
 
     fn executions(&self, key: usize) -> Vec<Execution> {
-        lock(&self.ledger).iter().filter(|run| run.key == key).cloned().collect()
+        self.ledger.lock().iter().filter(|run| run.key == key).cloned().collect()
     }
 }
 
@@ -447,7 +444,7 @@ async fn upstream(world: Arc<World>, mut pipe: DuplexStream) {
     // The execution happens even if the gateway has disconnected.
     sleep(delay / 2).await;
     let number = {
-        let mut ledger = lock(&world.ledger);
+        let mut ledger = world.ledger.lock();
         let number = ledger.len() + 1;
         ledger.push(Execution { key, number, fence });
         number
@@ -777,7 +774,7 @@ fn run(fixture: &Arc<Fixture>, seed: u64) -> (String, Result<(), String>) {
     let (event_log, checked) = runtime.block_on(async {
         let world = Arc::new(World::new());
         let checked = simulate(fixture, &world).await;
-        (lock(&world.event_log).clone(), checked)
+        (world.event_log.lock().clone(), checked)
     });
     RNG.set(None);
     (event_log, checked)

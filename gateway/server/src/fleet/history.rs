@@ -14,7 +14,7 @@ mod heartbeat;
 pub(crate) mod writer;
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use arc_swap::ArcSwap;
@@ -62,7 +62,7 @@ pub(crate) struct History {
     /// The guards that recent changes have removed.
     pub(crate) removed_guards: ArcSwap<RemovedGuards>,
     /// Warnings for `/status`.
-    notices: std::sync::Mutex<Vec<String>>,
+    notices: parking_lot::Mutex<Vec<String>>,
     /// What the start has found that may be a loss. It is no warning, because a first start finds the same.
     at_start: OnceLock<String>,
     /// Whether the start was reviewed against the history. Nothing is written before that, or the
@@ -96,7 +96,7 @@ impl History {
     }
 
     pub(crate) fn notices(&self) -> Vec<String> {
-        self.notices.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.notices.lock().clone()
     }
 
     pub(crate) fn at_start(&self) -> Option<&String> {
@@ -116,7 +116,7 @@ impl History {
     }
 
     fn notice(&self, what: String) {
-        let mut notices = self.notices.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut notices = self.notices.lock();
         if notices.len() == NOTICES_MAX {
             notices.remove(0);
         }

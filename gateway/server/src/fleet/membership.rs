@@ -9,7 +9,7 @@ pub(crate) mod profile;
 pub(crate) mod roster;
 pub(crate) mod sealing;
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
@@ -51,7 +51,7 @@ pub(crate) struct Membership {
     /// Asks for a write of this gateway's entry before its time.
     pub(crate) changed: Notify,
     /// The latest write of an earlier release, until the roster has it.
-    trace: std::sync::Mutex<Option<u64>>,
+    trace: parking_lot::Mutex<Option<u64>>,
     state: Mutex<State>,
 }
 
@@ -157,7 +157,7 @@ impl Membership {
 
     /// Notes a write by a gateway that keeps no entry in the roster. Each write has its own number.
     pub(super) fn note_trace(&self, trace: u64) {
-        *self.trace.lock().unwrap_or_else(PoisonError::into_inner) = Some(trace);
+        *self.trace.lock() = Some(trace);
     }
 
     /// Returns the pause until the next round.
@@ -166,11 +166,11 @@ impl Membership {
             return RETRY_AFTER;
         }
         let mut state = self.state.lock().await;
-        let trace = *self.trace.lock().unwrap_or_else(PoisonError::into_inner);
+        let trace = *self.trace.lock();
         match state.write(&self.handle, trace).await {
             Ok(roster) => {
                 let written = |noted: &mut u64| Some(*noted) == trace;
-                self.trace.lock().unwrap_or_else(PoisonError::into_inner).take_if(written);
+                self.trace.lock().take_if(written);
                 self.snapshot.store(state.snapshot(&self.handle, roster).await);
                 Duration::from_secs(state.own.every)
             }

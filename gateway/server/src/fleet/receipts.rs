@@ -10,13 +10,14 @@
 mod budget;
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use oncegate_core::{Fence, Operation, Timestamp};
 use oncegate_policy::internal::options;
 use oncegate_policy::{PolicySet, Route};
 use oncegate_store::Error;
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
@@ -214,7 +215,7 @@ impl ReceiptTrust {
     }
 
     fn lock(&self) -> MutexGuard<'_, Findings> {
-        self.findings.lock().unwrap_or_else(PoisonError::into_inner)
+        self.findings.lock()
     }
 }
 

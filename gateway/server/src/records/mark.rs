@@ -13,12 +13,13 @@
 //! The mark is stored [`COPIES`] times, and a gateway reads any one of them. So a cluster that has lost
 //! a primary goes on serving the keys of the others.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use oncegate_store::{Certainty, Error, ErrorKind};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -158,7 +159,7 @@ impl MarkState {
         let text = memo(name(copy)).await;
         let text = text.inspect_err(|_| self.copy.store((copy + 1) % COPIES, Ordering::Relaxed))?;
         let found = text.map(|text| Arc::new(Mark::parse(&text)));
-        let mut read_at = self.read_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut read_at = self.read_at.lock();
         if began >= *read_at {
             *read_at = began;
             let until = if found.is_some() { 0 } else { self.micros(began + LEASE) };

@@ -5,10 +5,11 @@
 //! `Store::watch`.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use oncegate_core::Identity;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, oneshot};
 
 const WAITERS_PER_KEY_MAX: usize = 100;
@@ -39,7 +40,7 @@ pub(crate) struct Ticket {
 
 impl Waiters {
     fn lock(&self) -> MutexGuard<'_, Queues> {
-        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queues.lock()
     }
 
     /// Joins the queue of a key, or returns `None` if it is full. Call this before the store, so that

@@ -5,13 +5,14 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use http::Method;
 use oncegate_core::Identity;
 use oncegate_policy::Route;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::metrics::TimedStep;
@@ -162,7 +163,7 @@ impl DecisionLog {
     }
 
     pub(crate) fn remember(&self, number: u64, decision: Decision) {
-        let mut slot = self.slot(number).lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slot = self.slot(number).lock();
         // A decision that is a whole round late must not replace a newer one.
         if slot.as_ref().is_none_or(|(there, _)| *there < number) {
             *slot = Some((number, decision));
@@ -178,7 +179,7 @@ impl DecisionLog {
         let latest = self.next.load(Ordering::Relaxed) - 1;
         let first = after.max(latest.saturating_sub(limit.min(CAPACITY) as u64)) + 1;
         let look = |number| {
-            let slot = self.slot(number).lock().unwrap_or_else(PoisonError::into_inner);
+            let slot = self.slot(number).lock();
             slot.as_ref().filter(|(there, _)| *there == number).cloned()
         };
         (latest, (first..=latest).filter_map(look).collect())

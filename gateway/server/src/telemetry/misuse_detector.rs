@@ -11,12 +11,12 @@ mod sender;
 mod write;
 
 use std::hash::{BuildHasher, Hash, RandomState};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use http::Method;
 use oncegate_core::Identity;
 use oncegate_policy::Route;
+use parking_lot::Mutex;
 
 use self::executions::RecentExecutions;
 pub(crate) use self::executions::{Execution, RecordDigests, RetryCause};
@@ -86,7 +86,7 @@ impl MisuseDetector {
 
     /// Whether a log line about a new scope is due. If so, it counts as written.
     pub(crate) fn may_log(&self) -> bool {
-        let mut logged_at = self.logged_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged_at = self.logged_at.lock();
         let is_due = logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL);
         if is_due {
             *logged_at = Some(Instant::now());
@@ -112,7 +112,7 @@ impl RecentRequests {
         let request = self.hasher.hash_one(request);
         let now = Instant::now();
         let slot = &self.slots[(request % SLOTS as u64) as usize];
-        let mut slot = slot.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slot = slot.lock();
         let earlier = slot.replace(RecentRequest { request, identity: *identity, at: now });
         earlier.is_some_and(|earlier| {
             earlier.request == request

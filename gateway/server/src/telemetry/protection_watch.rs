@@ -5,11 +5,11 @@
 //! break one that has worked.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use oncegate_policy::auth::AuthMethod;
 use oncegate_policy::{Guard, Mode, PolicySet, Route};
+use parking_lot::Mutex;
 
 use super::decision::Decision;
 use super::metrics::{Metrics, Miss, Writes};
@@ -50,7 +50,7 @@ struct Period {
 impl ProtectionWatch {
     /// Returns all findings, and logs those that are new.
     pub(crate) fn check(&self, metrics: &Metrics, generation: &Generation) -> Vec<Finding> {
-        let mut period = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut period = self.0.lock();
         let now = metrics.writes_by_operation();
         match period.generation {
             None => period.generation = Some(generation.number),

@@ -30,10 +30,11 @@ use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind as IoErrorKind};
 use std::ops::Bound;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::Arc;
 
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, OwnedWriteBatch, PersistMode, Readable};
 use oncegate_core::{Identity, Record, Timestamp, hex, unhex};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 
 use super::commit_marker::CommitMarker;
 use super::journal::{self, BatchMark, CheckError, MARK, Salt};
@@ -97,16 +98,16 @@ impl SharedDisk {
     }
 
     pub(super) fn disk(&self) -> Option<Disk> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.read().clone()
     }
 
     pub(super) fn put(&self, disk: Disk) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Some(disk);
+        *self.0.write() = Some(disk);
     }
 
     pub(super) fn clear(&self) {
         // Dropping the last handle closes the engine. Do that outside the lock.
-        let disk = self.0.write().unwrap_or_else(PoisonError::into_inner).take();
+        let disk = self.0.write().take();
         drop(disk);
     }
 }
@@ -379,7 +380,7 @@ impl Disk {
     }
 
     fn commit_marker(&self) -> MutexGuard<'_, CommitMarker> {
-        self.commit_marker.lock().unwrap_or_else(PoisonError::into_inner)
+        self.commit_marker.lock()
     }
 
     /// Removes tables that compaction has replaced. The engine does this only at its next flush,

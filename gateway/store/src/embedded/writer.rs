@@ -8,11 +8,12 @@
 //! replay, busy, a mismatch) are returned at once.
 
 use std::error::Error as _;
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use oncegate_core::{Ending, Event, Identity, Resolution, Timestamp, Verdict};
+use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
 use super::batch::{Batch, Edit, ReplyTiming};
@@ -294,7 +295,7 @@ impl Writer {
     }
 
     fn now(&self) -> Timestamp {
-        self.clock.lock().unwrap_or_else(PoisonError::into_inner).now()
+        self.clock.lock().now()
     }
 
     fn plant(&mut self, id: &Identity, bytes: &[u8]) -> Result<(), Error> {
@@ -448,12 +449,12 @@ impl BusyTimer {
     }
 
     fn set(&self, since: Option<Instant>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = since;
+        *self.0.lock() = since;
     }
 
     /// Zero while the writer is idle.
     pub(super) fn running_for(&self) -> Duration {
-        let since = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let since = *self.0.lock();
         since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 }

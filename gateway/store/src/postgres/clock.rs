@@ -5,10 +5,10 @@
 //! The database refuses a write whose time lies in its future, or too far back, so a wrong estimate costs
 //! only a second attempt.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use oncegate_core::Timestamp;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::Clock;
 
@@ -51,7 +51,7 @@ impl DatabaseClock {
     }
 
     fn anchor(&self) -> MutexGuard<'_, (Timestamp, Instant)> {
-        self.anchor.lock().unwrap_or_else(PoisonError::into_inner)
+        self.anchor.lock()
     }
 }
 

@@ -3,9 +3,9 @@
 //! An empty table in place of the right one lets every retry run again. So a store that has seen a table never
 //! creates one, and a start first looks for its records in the other schemas.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio_postgres::types::Type;
 
 use super::checks::Facts;
@@ -181,7 +181,7 @@ impl Schema {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -4,9 +4,10 @@
 //! transaction mode. Nothing is polled while nobody waits.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 use tokio::time::sleep;
 
@@ -80,7 +81,7 @@ impl Watchers {
     }
 
     fn watched(&self) -> MutexGuard<'_, HashMap<Key, Watched>> {
-        self.watched.lock().unwrap_or_else(PoisonError::into_inner)
+        self.watched.lock()
     }
 }
 

@@ -5,10 +5,10 @@
 //! one call as a test. A refused connection needs no breaker, because it fails at once.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use oncegate_core::internal::backoff::Backoff;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::backoff::with_jitter;
 
@@ -110,8 +110,7 @@ impl Breaker {
     }
 
     fn state(&self) -> MutexGuard<'_, BreakerState> {
-        // A panic cannot leave a partial update, so poisoning can be ignored.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -1,8 +1,9 @@
 //! Who in this gateway listens to which Pub/Sub channel.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::subscription::Queue;
@@ -95,7 +96,7 @@ impl Channels {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<String, Listeners>> {
-        self.listeners.lock().unwrap_or_else(PoisonError::into_inner)
+        self.listeners.lock()
     }
 }
 

@@ -5,10 +5,11 @@
 //! has run nothing, so following the redirect is safe. Replicas are never read.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use parking_lot::{Mutex, MutexGuard};
 use redis::Value;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
@@ -226,7 +227,7 @@ impl ClusterState {
 impl ClusterInner {
     fn state(&self) -> MutexGuard<'_, ClusterState> {
         // The map is replaced whole, so a panic cannot leave a partial update.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn open_state(&self) -> Result<MutexGuard<'_, ClusterState>, Error> {

@@ -4,8 +4,9 @@
 //! that. So after a denial, calls fail for a while without a command. Scripts ask first instead: see
 //! `scripts/notify.lua`.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use super::reply::pubsub_denied;
 use crate::{Error, ErrorKind};
@@ -23,7 +24,7 @@ impl Denial {
         &self,
         call: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {
-        let denied_at = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let denied_at = || self.0.lock();
         if denied_at().is_some_and(|at| at.elapsed() < REMEMBERED_FOR) {
             return Err(pubsub_denied());
         }

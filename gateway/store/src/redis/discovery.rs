@@ -1,10 +1,11 @@
 //! Finds the primary: at a fixed address, or through the sentinels.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use parking_lot::Mutex;
 use redis::{Cmd, Value};
 
 use super::connect::query_once;
@@ -61,7 +62,7 @@ impl PrimaryLocator {
             Self::Fixed(address) => Ok(address.clone()),
             Self::Sentinels { sentinels, primary, latest, .. } => {
                 let info = query_sentinels(sentinels, primary, server).await?;
-                let mut latest = latest.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut latest = latest.lock();
                 if let Err(known) = latest.observe(info.epoch, Instant::now()) {
                     return Err(format!(
                         "the sentinels that answer still name {} as the primary {primary:?} \

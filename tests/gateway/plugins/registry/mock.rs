@@ -2,13 +2,14 @@
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use oncegate_test_support::certificates::Certificates;
 use oncegate_test_support::upstream::Execution;
 use oncegate_test_support::{Reply, Upstream};
+use parking_lot::{Mutex, MutexGuard};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::json;
@@ -53,14 +54,14 @@ impl Registry {
         let content = Arc::new(Mutex::new(Content::default()));
         let shared = Arc::clone(&content);
         server.always(move |request| {
-            let mut content = shared.lock().expect("no panic");
+            let mut content = shared.lock();
             authenticate(login, address, request).unwrap_or_else(|| content.reply(request))
         });
         Self { server, address, certificates, content }
     }
 
     fn content(&self) -> MutexGuard<'_, Content> {
-        self.content.lock().expect("no panic")
+        self.content.lock()
     }
 
     /// Stores a component, also under the tag `latest`. Returns its address.

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use oncegate_test_support::gateway::Launch;
@@ -13,6 +13,7 @@ use oncegate_test_support::world::payment;
 use oncegate_test_support::{
     Connection, Gate, Gateway, Policy, Reply, Request, Store, StoreKind, Upstream,
 };
+use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::RwLock;
 use tokio::task::JoinSet;
@@ -77,13 +78,13 @@ impl Traffic {
             (201, Some("not-stored")) | (409 | 503, _) => return false,
             _ => panic!("{key}: {answer:?}"),
         };
-        let mut answers = self.answers.lock().expect("no client panics");
+        let mut answers = self.answers.lock();
         assert_eq!(*answers.entry(key.to_owned()).or_insert(result.clone()), result, "{key}");
         true
     }
 
     async fn until_more_keys(&self) {
-        let keys = || self.answers.lock().expect("no client panics").len();
+        let keys = || self.answers.lock().len();
         let enough = keys() + 3 * CLIENTS;
         until("more keys", async || (keys() >= enough).then_some(())).await;
     }
@@ -93,7 +94,7 @@ impl Traffic {
         self.until_more_keys().await;
         self.is_over.store(true, Ordering::Relaxed);
         patiently("the clients", clients.join_all()).await;
-        let answers = self.answers.lock().expect("no client panics").clone();
+        let answers = self.answers.lock().clone();
         for key in answers.keys() {
             assert!(self.send(0, key).await, "{key}");
         }

@@ -5,9 +5,10 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use oncegate_test_support::wait::until;
+use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
@@ -94,7 +95,7 @@ impl Strict {
 
     /// The requests received since the last call, with an error for each invalid one.
     fn take(&self) -> Vec<Result<OriginRequest, String>> {
-        std::mem::take(&mut self.asked.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.asked.lock())
     }
 }
 
@@ -131,7 +132,7 @@ async fn serve(
             Err(rule) => Err(format!("{rule}: {}", unread.escape_ascii())),
         };
         let line = read.as_ref().ok().map(|read| read.line.clone());
-        asked.lock().unwrap_or_else(PoisonError::into_inner).push(read);
+        asked.lock().push(read);
         let Some(line) = line else { return Ok(()) };
         let answer = format!("HTTP/1.1 200 OK\r\nX-Saw: {line}\r\nContent-Length: 0\r\n\r\n");
         stream.write_all(answer.as_bytes()).await?;

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs::{self, File};
 use std::process::{Command, Stdio};
-use std::sync::Mutex;
 use std::time::{Duration, SystemTime};
 
 use oncegate_test_support::gateway::{Gateway, Launch, binary};
@@ -18,6 +17,7 @@ use oncegate_test_support::upstream::{End, Reply, Upstream};
 use oncegate_test_support::usage;
 use oncegate_test_support::wait::until;
 use oncegate_test_support::world::payment;
+use parking_lot::Mutex;
 use tempfile::TempDir;
 
 const UNKNOWN: usize = 100;
@@ -63,7 +63,7 @@ pub(super) struct Cost {
 /// The first call for a size measures all tasks, because it takes long to fill a store.
 pub(super) async fn cost(task: Task, records: usize) -> Cost {
     static MEASURED: Mutex<BTreeMap<(Task, usize), Cost>> = Mutex::new(BTreeMap::new());
-    let measured = || MEASURED.lock().expect("no row panics");
+    let measured = || MEASURED.lock();
     if !measured().contains_key(&(task, records)) {
         let store = FullStore::start(records).await;
         for task in [Task::Totals, Task::List, Task::Reconcile, Task::Erase, Task::Copy] {

@@ -5,10 +5,11 @@
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 
 /// How the API differs from the contract.
@@ -154,7 +155,7 @@ impl Api {
     }
 
     fn tables(&self) -> MutexGuard<'_, Tables> {
-        self.tables.lock().expect("no panic")
+        self.tables.lock()
     }
 
     fn serve(&self, mut connection: &TcpStream) -> io::Result<()> {
@@ -211,12 +212,12 @@ impl Api {
         let is = |form| self.form == form;
         let header = asked.header("Idempotency-Receipt");
         let _transaction = if is(Form::TwinsAreBusy) {
-            let Ok(lock) = self.writer.try_lock() else { return Reply::empty(500) };
+            let Some(lock) = self.writer.try_lock() else { return Reply::empty(500) };
             Some(lock)
         } else {
             // Requests with different IDs do not wait for each other.
             let waits = !is(Form::ReadThenWrite) && !is(Form::FirstOfList);
-            waits.then(|| self.writer.lock().expect("no panic"))
+            waits.then(|| self.writer.lock())
         };
         let receipts = self.receipts(asked);
         let found = receipts.iter().find_map(|(id, _)| self.tables().receipts.get(*id).cloned());

@@ -1,7 +1,7 @@
 //! The body of an HTTP/2 request, and the draining of what the handler leaves unread.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
@@ -9,6 +9,7 @@ use futures::future::poll_fn;
 use h2::RecvStream;
 use http::{HeaderMap, StatusCode, header};
 use http_body::{Body as HttpBody, Frame, SizeHint};
+use parking_lot::Mutex;
 use tokio::time::timeout;
 
 use crate::listener::expect_continue::needs_immediate_continue;
@@ -90,7 +91,7 @@ impl Drop for RequestBody {
             stream,
             expects_continue: self.expects_continue.is_some(),
         });
-        *self.unread_body.0.lock().unwrap_or_else(PoisonError::into_inner) = unread;
+        *self.unread_body.0.lock() = unread;
     }
 }
 
@@ -120,7 +121,7 @@ impl UnreadBody {
     }
 
     fn take(&self, predicate: impl Fn(&UnreadStream) -> bool) -> Option<UnreadStream> {
-        let mut unread = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut unread = self.0.lock();
         unread.take_if(|unread| predicate(unread))
     }
 }

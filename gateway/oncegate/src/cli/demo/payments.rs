@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -19,6 +19,7 @@ use futures::{StreamExt, stream};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, StatusCode};
 use oncegate_http::listener::{self, ConnectionMetrics, Limits, Server, sockets};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
@@ -133,7 +134,7 @@ async fn order(
         let reason = "An order needs a gateway whose route has `receipts = true`.\n";
         return (StatusCode::BAD_REQUEST, reason).into_response();
     }
-    let mut orders = payments.orders.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut orders = payments.orders.lock();
     orders.requests += 1;
     if let Some(order) = ids.iter().find_map(|id| orders.by_receipt_id.get(*id)) {
         tracing::info!("the receipt is stored already: answering without a new order");
@@ -155,6 +156,6 @@ async fn order(
 }
 
 async fn count_orders(State(payments): State<Arc<Payments>>) -> Json<Value> {
-    let orders = payments.orders.lock().unwrap_or_else(PoisonError::into_inner);
+    let orders = payments.orders.lock();
     Json(json!({ "orders_so_far": orders.placed, "requests_so_far": orders.requests }))
 }

@@ -4,10 +4,11 @@
 //! A sample holds totals since the start. The difference of any two is the activity between them.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use oncegate_http::upstream::EndpointState;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::records::metered::MeteredStore;
 use crate::telemetry::metrics::{Distribution, Metrics, Requests};
@@ -105,7 +106,7 @@ impl Activity {
     }
 
     fn lock(&self) -> MutexGuard<'_, Kept> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -3,7 +3,7 @@
 //! A write is reported when it has ended, because only then is it known whether the upstream refused it. So of
 //! two attempts that overlap, the one that ends last counts as the retry.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -15,6 +15,7 @@ use hyper::body::Body as HttpBody;
 use oncegate_http::upstream::CallError;
 use oncegate_policy::policy::SAFE_METHODS;
 use oncegate_policy::{Meaning, OTHER_SAFE_METHODS, ScopeSource, SettleTable};
+use parking_lot::Mutex;
 
 use crate::base::headers;
 use crate::base::pass_reason::PassReason;
@@ -122,7 +123,7 @@ impl UnprotectedWrite {
     }
 
     pub(crate) fn set_body(&self, body: &[u8]) {
-        self.body.lock().unwrap_or_else(PoisonError::into_inner).add(body);
+        self.body.lock().add(body);
     }
 
     /// Returns the same body, which is hashed as it flows.
@@ -134,7 +135,7 @@ impl UnprotectedWrite {
         let hasher = Arc::clone(&self.body);
         body.inspect_frame(move |frame| {
             if let Some(piece) = frame.data_ref() {
-                hasher.lock().unwrap_or_else(PoisonError::into_inner).add(piece);
+                hasher.lock().add(piece);
             }
         })
     }
@@ -157,7 +158,7 @@ impl UnprotectedWrite {
 
 impl Drop for UnprotectedWrite {
     fn drop(&mut self) {
-        let body = self.body.lock().unwrap_or_else(PoisonError::into_inner);
+        let body = self.body.lock();
         if self.may_have_run && body.length >= self.body_bytes_min {
             let generation = self.context.generation.number;
             let retention =

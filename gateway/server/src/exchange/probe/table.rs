@@ -1,12 +1,13 @@
 //! The in-memory state of probes: the unknown keys that requests have brought, and the control keys.
 
 use std::collections::{HashMap, HashSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::HeaderValue;
 use oncegate_core::{Fence, Identity, Operation, Record, State, Timestamp};
 use oncegate_policy::Route;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -86,7 +87,7 @@ enum Sighting {
 impl StoreClock {
     /// This gateway has just stopped waiting for the upstream.
     pub(crate) fn hung_up(&self) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Sighting::HungUp(Instant::now());
+        *self.0.lock() = Sighting::HungUp(Instant::now());
     }
 
     /// `record` was read before `now`. `lease` is that of its route.
@@ -102,7 +103,7 @@ impl StoreClock {
             | State::Tombstone { .. }
             | State::Expired { .. } => record.reserved_at,
         };
-        let mut sighting = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sighting = self.0.lock();
         match *sighting {
             Sighting::HungUp(at) => written.after(now - at),
             Sighting::Seen(time, at) if time.after(now - at) >= written => time.after(now - at),
@@ -116,7 +117,7 @@ impl StoreClock {
 
 impl ProbeTable {
     fn lock(&self) -> MutexGuard<'_, HashMap<Identity, Entry>> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+        self.entries.lock()
     }
 
     /// Adds an unknown key, unless it is there. `None` if the table is full.
@@ -199,7 +200,7 @@ struct Control {
 
 impl Controls {
     fn lock(&self) -> MutexGuard<'_, HashMap<Operation, VecDeque<Control>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(crate) fn add(&self, operation: &Operation, asked: KeptKey, fence: Fence) {

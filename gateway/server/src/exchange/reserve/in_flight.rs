@@ -8,10 +8,10 @@
 //! entry, because this gateway does not learn when they end.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use oncegate_core::{Fingerprint, Identity, ReserveVerdict};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 /// After this the store is asked again: it may have lost the record.
@@ -86,7 +86,7 @@ impl InFlightCache {
     }
 
     fn shard(&self, identity: &Identity) -> MutexGuard<'_, HashMap<Identity, InFlightEntry>> {
-        self.0[usize::from(identity.0[0]) % SHARDS].lock().unwrap_or_else(PoisonError::into_inner)
+        self.0[usize::from(identity.0[0]) % SHARDS].lock()
     }
 }
 

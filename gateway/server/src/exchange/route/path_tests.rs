@@ -1,7 +1,7 @@
 //! Property test: for every percent-encoding of a path, the same path is matched and keyed.
 //! An upstream that decodes it never sees an operation twice, or a guarded one without its key.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use axum::body::Body;
 use http::Request;
@@ -9,6 +9,7 @@ use oncegate_http::upstream::UpstreamClient;
 use oncegate_plugin_host::{Host, Limits};
 use oncegate_policy::{Environment, Source};
 use oncegate_store::{Clock, MemoryStore};
+use parking_lot::Mutex;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
@@ -75,7 +76,7 @@ async fn upstream(mut pipe: DuplexStream, executions: Executions) {
         let head = String::from_utf8(std::mem::take(&mut bytes)).expect("a head is text");
         let path = head.split(' ').nth(1).expect("a target").to_owned();
         let run = (decoded(path.as_bytes()), head.contains("\r\nidempotency-key:"));
-        executions.lock().unwrap_or_else(PoisonError::into_inner).push(run);
+        executions.lock().push(run);
         let answer = b"HTTP/1.1 201 Created\r\ncontent-length: 0\r\n\r\n";
         pipe.write_all(answer).await.expect("the gateway waits");
     }
@@ -122,7 +123,7 @@ fn the_path_that_is_matched_is_the_one_that_is_keyed_and_forwarded() {
             let Ok(request) = request else { continue };
             runtime.block_on(exchange(Arc::clone(&gateway), request));
         }
-        let mut runs = executions.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut runs = executions.lock().clone();
         for (path, has_key) in &runs {
             let is_guarded = path.starts_with(b"/pay/");
             let text = String::from_utf8_lossy(path);
@@ -136,5 +137,5 @@ fn the_path_that_is_matched_is_the_one_that_is_keyed_and_forwarded() {
         Ok(())
     });
     tried.expect("the promise");
-    assert!(!executions.lock().unwrap_or_else(PoisonError::into_inner).is_empty());
+    assert!(!executions.lock().is_empty());
 }

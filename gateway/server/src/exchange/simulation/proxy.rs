@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::{Fixture, World, below, chance, lock, up_to};
+use super::{Fixture, World, below, chance, up_to};
 
 /// The keys of the route `probed`.
 pub(super) const KEYS: Range<usize> = 100..104;
@@ -28,7 +28,7 @@ pub(super) struct Proxy {
 
 /// The answer to a probe, or to any request during an outage. `None` if the upstream gets a write.
 pub(super) fn status_for(world: &World, head: &str) -> Option<u16> {
-    let mut proxy = lock(&world.proxy);
+    let mut proxy = world.proxy.lock();
     if !proxy.is_away {
         proxy.is_away = proxy.is_in_use && chance(15);
     } else if chance(50) && proxy.came_back.is_none_or(|at| at.elapsed() > ROUND) {
@@ -49,7 +49,7 @@ pub(super) fn status_for(world: &World, head: &str) -> Option<u16> {
 
 pub(super) async fn simulate(fixture: &Fixture, world: &Arc<World>) -> Result<(), String> {
     world.faults_stopped.store(false, Ordering::Relaxed);
-    lock(&world.proxy).is_in_use = true;
+    world.proxy.lock().is_in_use = true;
     let mut nodes = [0, 1].map(|name| fixture.node(world, name));
     let (mut open, mut unknown) = (BTreeSet::from_iter(KEYS), BTreeSet::new());
     for _ in 0..ATTEMPTS_MAX {
@@ -79,7 +79,7 @@ pub(super) async fn simulate(fixture: &Fixture, world: &Arc<World>) -> Result<()
     }
     // Until the upstream has finished.
     sleep(Duration::from_secs(60)).await;
-    fixture.denied.fetch_add(lock(&world.proxy).denied, Ordering::Relaxed);
+    fixture.denied.fetch_add(world.proxy.lock().denied, Ordering::Relaxed);
     match KEYS.into_iter().find(|key| world.executions(*key).len() > 1) {
         Some(key) => Err(format!("key {key} was executed again after a probe")),
         None => Ok(()),

@@ -5,9 +5,10 @@
 mod buffer;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use oncegate_core::{Answer, Fence, Fingerprint, Identity};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 
 pub(crate) use self::buffer::{Buffer, Piece, Reader, Writer};
@@ -93,6 +94,6 @@ impl<K, V> Default for Table<K, V> {
 
 impl<K, V> Table<K, V> {
     pub(crate) fn lock(&self) -> MutexGuard<'_, HashMap<K, V>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

@@ -1,10 +1,10 @@
 //! Limits the requests that one gateway sends again, so that an upstream in trouble gets no storm.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use oncegate_core::Operation;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// How many resends of one operation may go at once, as after a crash of the upstream.
@@ -19,8 +19,7 @@ pub(crate) struct ResendBudget(Mutex<HashMap<Operation, Instant>>);
 impl ResendBudget {
     /// Whether one more resend is allowed.
     pub(crate) fn take(&self, operation: &Operation) -> bool {
-        let (mut all, now) =
-            (self.0.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
+        let (mut all, now) = (self.0.lock(), Instant::now());
         let whole_at = all.entry(operation.clone()).or_insert(now);
         let next = now.max(*whole_at) + INTERVAL;
         let is_allowed = next <= now + INTERVAL * BURST;

@@ -2,11 +2,11 @@
 //! keys, so a scope within its limits costs no store command.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use oncegate_plugin_host::internal::Entries;
 use oncegate_policy::settings;
+use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
@@ -59,7 +59,7 @@ impl Scopes {
         if self.interval.is_none() && self.live.is_none() {
             return Ok(());
         }
-        let mut all = self.used.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.used.lock();
         let Some(used) = all.get_mut(scope) else { return Ok(()) };
         let interval = self.interval.unwrap_or_default();
         let early =
@@ -95,7 +95,7 @@ impl Scopes {
     }
 
     fn with(&self, scope: &ScopeDigest, now: Instant, change: impl FnOnce(&mut ScopeUsage)) {
-        let mut all = self.used.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.used.lock();
         if all.len() >= SCOPES_MAX && !all.contains_key(scope) {
             let second = self.second(now);
             all.retain(|_, used| {

@@ -4,11 +4,12 @@
 //! the copy lacks the entries that others have made meanwhile, and those would stay for good.
 
 use std::collections::HashSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use oncegate_core::Identity;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 /// For how long a copy counts as current. It must be shorter than the time after which the writer of a
@@ -26,7 +27,7 @@ pub(crate) struct Deferred {
 
 impl Deferred {
     fn lock(&self) -> MutexGuard<'_, HashSet<Identity>> {
-        self.changed.lock().unwrap_or_else(PoisonError::into_inner)
+        self.changed.lock()
     }
 
     pub(super) fn is_copy_current(&self) -> bool {

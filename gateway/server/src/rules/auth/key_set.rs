@@ -1,6 +1,6 @@
 //! The public keys of a token issuer (RFC 7517): read from a file, or fetched and cached.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,6 +9,7 @@ use oncegate_config::bounded::DOCUMENT_BYTES_MAX;
 use oncegate_http::upstream::UpstreamClient;
 use oncegate_policy::Upstream;
 use oncegate_policy::auth::{Jwt, JwtKeys};
+use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::Instant;
@@ -155,7 +156,7 @@ impl RemoteKeys {
     async fn fetch(&self, client: &UpstreamClient) {
         let keys = self.download(client).await;
         let now = Instant::now();
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last.lock();
         last.fetched_at = Some(now);
         last.has_failed = keys.is_err();
         match keys {
@@ -179,7 +180,7 @@ impl RemoteKeys {
     }
 
     fn last(&self) -> CachedKeys {
-        self.last.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.last.lock().clone()
     }
 }
 

@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use oncegate_core::Ending;
 use oncegate_store::LedgerPage;
+use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
 
@@ -189,7 +190,7 @@ impl OperationMetrics {
         let saved = self.saved.get_or_init(|| self.all.saved.of([&self.name]));
         saved.inc_by(span.as_secs_f64());
         if let Some((thousandths, unit)) = amount.and_then(amount_of) {
-            let mut sums = self.amounts.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut sums = self.amounts.lock();
             if sums.len() < UNITS_MAX || sums.contains_key(unit) {
                 let sum = sums.entry(unit.to_owned()).or_default();
                 *sum = sum.saturating_add(thousandths);
@@ -219,7 +220,7 @@ impl OperationMetrics {
 
     /// Counts a write as [`Miss::NotAuthenticated`]. `why` is a whole sentence.
     pub(crate) fn authentication_failed(&self, why: &'static str) {
-        if let Ok(mut latest) = self.auth_failure.try_lock() {
+        if let Some(mut latest) = self.auth_failure.try_lock() {
             *latest = why;
         }
         self.write_missed(Miss::NotAuthenticated);
@@ -251,7 +252,7 @@ impl OperationMetrics {
         }
         put("executions", self.executions.iter().map(counted).sum());
         put("saved-ms", (self.saved.get().map_or(0.0, Counter::get) * 1e3) as u64);
-        for (unit, sum) in &*self.amounts.lock().unwrap_or_else(PoisonError::into_inner) {
+        for (unit, sum) in &*self.amounts.lock() {
             put(&format!("amount-{unit}"), *sum);
         }
         for ([key, answer], counter) in AGAIN.iter().zip(&self.again) {

@@ -2,7 +2,6 @@
 
 use std::array::from_fn;
 use std::collections::BTreeMap;
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 
 use super::Metrics;
@@ -42,7 +41,7 @@ impl Writes {
         Self {
             protected: with_key.map(|(_, counter)| counted(counter)).sum(),
             missed: from_fn(|at| operation.missed[at].load(Ordering::Relaxed)),
-            auth_failure: *operation.auth_failure.lock().unwrap_or_else(PoisonError::into_inner),
+            auth_failure: *operation.auth_failure.lock(),
         }
     }
 

@@ -1,8 +1,9 @@
 //! The writes with a key that have reached the upstream recently, and whether one repeats another against
 //! the policy.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 const SLOTS: usize = 4096;
 /// How long after the end of a write its retry is recognised.
@@ -98,7 +99,7 @@ impl RecentExecutions {
         now: Instant,
     ) -> Option<RetryCause> {
         let slot = &self.0[(request % SLOTS as u64) as usize];
-        let mut slot = slot.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slot = slot.lock();
         let [lasting, newest] = &mut *slot;
         let is_taken = lasting.is_some_and(|other| other.request != request && other.expires > now);
         let is_newest = newest.is_some_and(|entry| entry.request == request);

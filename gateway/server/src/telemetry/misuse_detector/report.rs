@@ -1,12 +1,12 @@
 //! Counts the retries that got through, by operation and cause, and describes them for operators.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use http::{HeaderName, Method};
 use oncegate_policy::matcher::Segment;
 use oncegate_policy::{Route, ScopeSource};
+use parking_lot::Mutex;
 
 use super::executions::RetryCause;
 use super::write::WriteKeys;
@@ -44,7 +44,7 @@ impl MissedRetries {
     pub(super) fn add(&self, retry: &MissedRetry<'_>, now: SystemTime) {
         let (example, advice) = (retry.example(), retry.advice());
         let (operation, cause) = (&retry.route.operation, retry.cause);
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         let name = (operation.to_string(), cause);
         let earlier = all.remove(&name).filter(|tally| tally.last + KEPT_FOR > now);
         let (count, mut examples) =
@@ -63,7 +63,7 @@ impl MissedRetries {
 
     /// The operation, the cause and the text of each warning.
     pub(crate) fn warnings(&self, now: SystemTime) -> Vec<(String, RetryCause, String)> {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = self.0.lock();
         let recent = all.iter().filter(|(_, tally)| tally.last + KEPT_FOR > now);
         let warnings = recent.map(|((operation, cause), Tally { count, last, examples, advice })| {
             let retries = if *count == 1 { "retry" } else { "retries" };
@@ -79,7 +79,7 @@ impl MissedRetries {
 
     /// Call it when routes or plugins have changed: that may be the repair.
     pub(crate) fn clear(&self) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.0.lock().clear();
     }
 }
 

@@ -1,13 +1,14 @@
 //! Random concurrent histories of calls.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::future::join_all;
 use oncegate_core::*;
 use oncegate_store::{Certainty, Clock, Fault, FaultPlan, FaultyStore, Store, apply};
+use parking_lot::Mutex;
 
 use super::checker::{self, CALLS_MAX, Call, Request, Response};
 use crate::support::calls::{self, LEASE, RETENTION};
@@ -110,7 +111,7 @@ impl Scenario {
             world.now = now_of(clock);
         }
         let mut by_key: BTreeMap<u64, Vec<Call>> = BTreeMap::new();
-        for (key, call) in world.calls.into_inner().expect("no caller panicked") {
+        for (key, call) in world.calls.into_inner() {
             by_key.entry(key).or_default().push(call);
         }
         Run(by_key)
@@ -167,7 +168,7 @@ impl Caller {
     }
 
     fn random_request(&mut self, world: &World, n: u64) -> Request {
-        let claims = world.claims.lock().expect("no caller panicked").clone();
+        let claims = world.claims.lock().clone();
         let claim = self.rng.pick(&claims);
         let number = self.number * CALLS + n;
         let (lease, retention) = (LEASE, RETENTION);
@@ -266,9 +267,9 @@ impl Caller {
             && let ReserveVerdict::Proceed { fence, .. } = verdict
         {
             let claim = Claim { owner: event.owner, fence: *fence };
-            world.claims.lock().expect("no caller panicked").push(claim);
+            world.claims.lock().push(claim);
         }
-        let mut calls = world.calls.lock().expect("no caller panicked");
+        let mut calls = world.calls.lock();
         calls.push((key, Call { begin, end, now: world.now, request, result }));
         assert!(calls.len() <= CALLS_MAX * KEYS as usize);
     }

@@ -1,11 +1,12 @@
 //! Stores with injected bugs. The linearizability check must find each of them.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 
 use oncegate_core::*;
 use oncegate_store::internal::forward;
 use oncegate_store::{Error, Label, Store, StoreFuture};
+use parking_lot::Mutex;
 
 use super::histories::Scenario;
 use crate::support;
@@ -79,11 +80,11 @@ impl BuggyStore {
 
     /// Applies the delayed writes.
     async fn catch_up(&self) -> Result<(), Error> {
-        let reservation = self.late_reservation.lock().expect("whole").take();
+        let reservation = self.late_reservation.lock().take();
         if let Some((id, event)) = reservation {
             self.inner.reserve(&id, event).await?;
         }
-        let ending = self.late_ending.lock().expect("whole").take();
+        let ending = self.late_ending.lock().take();
         if let Some((id, event)) = ending {
             self.inner.finish(&id, event).await?;
         }
@@ -103,15 +104,15 @@ impl BuggyStore {
             false => event,
         };
         if self.triggers(Bug::AnswersFromMemory)
-            && let Some((kept, verdict)) = self.kept.lock().expect("whole").clone()
+            && let Some((kept, verdict)) = self.kept.lock().clone()
             && kept == *id
         {
             return Ok(verdict);
         }
         let verdict = self.inner.reserve(id, event.clone()).await?;
-        *self.kept.lock().expect("whole") = Some((*id, verdict.clone()));
+        *self.kept.lock() = Some((*id, verdict.clone()));
         if self.triggers(Bug::DuplicatesReservations) {
-            *self.late_reservation.lock().expect("whole") = Some((*id, event));
+            *self.late_reservation.lock() = Some((*id, event));
         }
         Ok(match verdict {
             ReserveVerdict::Busy { .. } if self.triggers(Bug::AdmitsSecondCaller) => {
@@ -158,7 +159,7 @@ impl Store for BuggyStore {
                 return Ok(FinishVerdict::Stored);
             }
             if self.triggers(Bug::AcknowledgesEarly) {
-                *self.late_ending.lock().expect("whole") = Some((*id, event));
+                *self.late_ending.lock() = Some((*id, event));
                 return Ok(FinishVerdict::Stored);
             }
             let claim = match self.inner.peek(id).await? {
