@@ -8,6 +8,7 @@ pub use crate::coverage::{Coverage, GuardedWrites, Handling, RouteOutline, parse
 pub use crate::guard::record_lifetime;
 use crate::json::JsonPointer;
 pub use crate::load::{load_any as load, load_any_policy_set as load_policy_set};
+pub use crate::optional_scope::OptionalScope;
 pub use crate::plugin::PluginCode;
 use crate::policy::{PolicySet, Route};
 pub use crate::quick::quick_any as quick;

@@ -38,6 +38,7 @@ mod key_rule;
 pub mod load;
 pub mod matcher;
 mod method;
+mod optional_scope;
 pub mod path;
 mod pattern;
 mod plugin;

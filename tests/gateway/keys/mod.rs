@@ -1,6 +1,7 @@
 //! How a request finds its record: credentials, derived keys, and changes of the rule.
 
 mod accounts;
+mod added_accounts;
 mod compression;
 mod credentials;
 mod derived;

@@ -54,6 +54,7 @@ async fn the_record_of_an_account_is_found_after_the_recipe_has_learnt_of_accoun
     gateway.terminate().await;
 
     assert_eq!(oncegate_in(directory, &line).err, "");
+    assert_eq!(fs::read_to_string(&file).expect("a policy"), today, "it needs no overlap");
     start(directory).await.send(call).await.is_replay_of(first.is_fresh(201));
 }
 

@@ -15,6 +15,7 @@ use super::edit;
 use crate::guard::{Guard, record_lifetime};
 use crate::key_rule::Overlap;
 use crate::load::generated_policy_set;
+use crate::optional_scope::OptionalScope;
 use crate::plugin::{Component, FormerComponent, PluginSpec};
 use crate::policy::{PolicySet, Route};
 
@@ -198,7 +199,10 @@ impl Change<'_> {
                 matches!(former.component, FormerComponent::Builtin(_))
                     && former.config_json.as_ref() == Some(&old.config_json)
             });
-            old.component == new.component && (old.config_json == new.config_json || is_declared)
+            let is_extended = OptionalScope::of(new)
+                .is_some_and(|scope| scope.earlier_configs.contains(&old.config_json));
+            old.component == new.component
+                && (old.config_json == new.config_json || is_declared || is_extended)
         };
         self.old.plugins.get(old).zip(self.new.plugins.get(new)).is_some_and(are_same)
     }

@@ -15,6 +15,8 @@ const NARROWED_DERIVED: &[u8] = b"drvn";
 const NARROWED_SENT: &[u8] = b"sntn";
 const SUPERSEDED_DERIVED: &[u8] = b"drvs";
 const SUPERSEDED_SENT: &[u8] = b"snts";
+const OPTIONAL_SCOPE: &[u8] = b"snto";
+const NARROWED_OPTIONAL_SCOPE: &[u8] = b"sntp";
 /// The length of the suffix for [`TokenSuffix::SearchedAs`]. Among a million records of an operation, one
 /// search in a million finds a wrong one.
 const SEARCH_BYTES: usize = 5;
@@ -30,6 +32,8 @@ pub(crate) enum TokenSuffix {
     Narrowed { is_derived: bool },
     /// The record is held only for gateways of 0.2.0. The execution has another by today's rule.
     Superseded { is_derived: bool },
+    /// The client sent the key, and the plugin has an `optional_scope`. So the record is of one account, or of none.
+    OptionalScope { is_narrowed: bool },
     /// A webhook, whose identity includes its endpoint. Holds the identity that a search by id gives.
     SearchedAs(Identity),
 }
@@ -48,6 +52,8 @@ pub(crate) fn marked(
         TokenSuffix::Narrowed { is_derived: false } => NARROWED_SENT,
         TokenSuffix::Superseded { is_derived: true } => SUPERSEDED_DERIVED,
         TokenSuffix::Superseded { is_derived: false } => SUPERSEDED_SENT,
+        TokenSuffix::OptionalScope { is_narrowed: true } => NARROWED_OPTIONAL_SCOPE,
+        TokenSuffix::OptionalScope { is_narrowed: false } => OPTIONAL_SCOPE,
         TokenSuffix::SearchedAs(identity) => &identity.0[..SEARCH_BYTES],
     };
     let from = bits.len() - end.len();
@@ -74,7 +80,17 @@ pub(crate) fn is_derived(owner: &OwnerToken) -> bool {
 
 /// A superseded record counts too, because its mark may have replaced this one.
 pub(crate) fn is_narrowed(owner: &OwnerToken) -> bool {
-    owner.0.ends_with(NARROWED_SENT) || owner.0.ends_with(NARROWED_DERIVED) || is_superseded(owner)
+    [NARROWED_SENT, NARROWED_DERIVED, NARROWED_OPTIONAL_SCOPE]
+        .iter()
+        .any(|end| owner.0.ends_with(end))
+        || is_superseded(owner)
+}
+
+/// Whether the execution has a record by a corrected rule, which tells apart what an earlier rule took for one request.
+pub(crate) fn is_by_corrected_rule(owner: &OwnerToken) -> bool {
+    owner.0.ends_with(OPTIONAL_SCOPE)
+        || owner.0.ends_with(NARROWED_OPTIONAL_SCOPE)
+        || is_superseded(owner)
 }
 
 pub(crate) fn is_superseded(owner: &OwnerToken) -> bool {
@@ -142,6 +158,8 @@ mod tests {
             (TokenSuffix::Narrowed { is_derived: false }, b"sntn", (false, true, false)),
             (TokenSuffix::Superseded { is_derived: true }, b"drvs", (true, true, false)),
             (TokenSuffix::Superseded { is_derived: false }, b"snts", (false, true, false)),
+            (TokenSuffix::OptionalScope { is_narrowed: true }, b"sntp", (false, true, false)),
+            (TokenSuffix::OptionalScope { is_narrowed: false }, b"snto", (false, false, false)),
             (TokenSuffix::SearchedAs(identity), &[9; 5], (false, false, true)),
         ] {
             let token = marked(OwnerToken([7; 16]), &pay, &mark);

@@ -85,8 +85,13 @@ impl Epoch {
         };
         let now = VersionSet::now(&plugins);
         let mut key = EpochPart::new(versions::describe(&plugins), &now.same(), now.lasting());
-        for shorter in now.without_last_header_keys() {
-            key.extends.extend([digest(&shorter.same()), digest(&shorter.lasting())]);
+        let mut extended = now.without_last_header_keys();
+        // A receipt outlives its record, and only an overlap sends the earlier one.
+        if !options(&generation.policy, route).receipts {
+            extended.extend(VersionSet::without_optional_scope(&plugins));
+        }
+        for earlier in extended {
+            key.extends.extend([digest(&earlier.same()), digest(&earlier.lasting())]);
         }
         let mut path = part(visible_params(&now));
         let secrets = generation.secrets_mark(now.has_file());
@@ -170,7 +175,7 @@ impl Epoch {
         self.differing_parts(other).next().is_none()
     }
 
-    /// Whether it differs from `before` only by plugins that find keys in further requests.
+    /// Whether it differs from `before` only by plugins that find keys in further requests, or tell accounts apart.
     fn extends(&self, before: &Self) -> bool {
         let keys = self.0.get("key").zip(before.0.get("key"));
         self.differing_parts(before).eq(["key"])

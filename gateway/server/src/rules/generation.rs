@@ -10,7 +10,7 @@ use bytes::Bytes;
 use oncegate_config::bounded::COMPONENT_BYTES_MAX;
 use oncegate_http::upstream::check;
 use oncegate_plugin_host::{Host, LoadError, Plugin, PluginSource, Wasi};
-use oncegate_policy::internal::{Coverage, PluginCode};
+use oncegate_policy::internal::{Coverage, OptionalScope, PluginCode};
 use oncegate_policy::settings::{FormerFingerprintSecret, Secrets};
 use oncegate_policy::{
     Guard, LoadedConfig, PluginSpec, PolicySet, Problem, Problems, Recording, Route,
@@ -49,6 +49,8 @@ pub struct Generation {
     frozen_plugins: HashMap<String, FrozenPlugins>,
     /// The plugins that use a webhook's id as the key.
     webhook_plugins: HashSet<String>,
+    /// By plugin name.
+    optional_scopes: BTreeMap<String, OptionalScope>,
     /// By plugin name.
     verifiers: HashMap<String, Arc<Verifier>>,
     /// `NAME MARK, …` of the secrets that plugins may use.
@@ -133,6 +135,9 @@ impl Generation {
             .collect();
         let webhooks = loaded.policy.plugins.values().filter(|spec| reads_webhook_ids(spec));
         let webhook_plugins = webhooks.map(|spec| spec.name.clone()).collect();
+        let optional_scopes = (loaded.policy.plugins.values())
+            .filter_map(|spec| Some((spec.name.clone(), OptionalScope::of(spec)?)))
+            .collect();
         let own = own_mark(fingerprint_secret.as_deref());
         let marks_before_verify = marks_before_verify(&loaded.policy, &own, &marks);
         Ok(Self {
@@ -150,6 +155,7 @@ impl Generation {
             downloads,
             frozen_plugins,
             webhook_plugins,
+            optional_scopes,
             plugin_secret_marks: marks.join(", "),
             secrets: loaded.settings.secrets,
             recording: loaded.settings.recording,
@@ -230,6 +236,10 @@ impl Generation {
 
     pub(crate) fn reads_webhook_ids(&self, name: &str) -> bool {
         self.webhook_plugins.contains(name)
+    }
+
+    pub(crate) fn optional_scope(&self, plugin: &str) -> Option<&OptionalScope> {
+        self.optional_scopes.get(plugin)
     }
 
     /// All plugins, by name.

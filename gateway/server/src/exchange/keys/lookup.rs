@@ -6,7 +6,7 @@
 //! | what differs | when | listed in |
 //! |---|---|---|
 //! | the route's key rule | during its `overlap` | [`outputs`] |
-//! | the plugins' output | a plugin names an earlier one, or a release had another ([`superseded`]) | [`outputs`] |
+//! | the plugins' output | a plugin names an earlier one, has got an [`optional_scope`], or a release had another ([`superseded`]) | [`outputs`] |
 //! | the secret | `secrets.fingerprint_former` is set | [`candidates`] |
 //! | the release that read the request | always | [`releases`] |
 //! | a trailing slash in the path | one route matches both paths | here |
@@ -23,6 +23,7 @@
 mod by_key;
 mod candidates;
 pub(crate) mod conflict;
+mod optional_scope;
 mod outputs;
 mod plan;
 mod receipt_ids;

@@ -19,6 +19,8 @@ pub(super) struct Versions {
     name: String,
     now: Version,
     before: Option<Version>,
+    /// The versions from before it got its `optional_scope`.
+    without_optional_scope: Vec<Version>,
 }
 
 /// One component with one configuration.
@@ -67,7 +69,11 @@ pub(super) fn versions(generation: &Generation, names: &[String]) -> Vec<Version
                 Version::file(digest, &spec.config_json)
             }
         };
-        Some(Versions { name: name.clone(), now, before: before(spec) })
+        let configs =
+            generation.optional_scope(name).into_iter().flat_map(|it| &it.earlier_configs);
+        let without_optional_scope =
+            configs.map(|config| Version::builtin("header-key", config)).collect();
+        Some(Versions { name: name.clone(), now, before: before(spec), without_optional_scope })
     });
     versions.collect()
 }
@@ -114,6 +120,19 @@ impl<'a> VersionSet<'a> {
             all.extend(more);
         }
         all.split_off(1)
+    }
+
+    /// The lists that become today's if one of their plugins gets an `optional_scope`.
+    pub(super) fn without_optional_scope(plugins: &'a [Versions]) -> Vec<Self> {
+        let mut all = Vec::new();
+        for (at, plugin) in plugins.iter().enumerate() {
+            for earlier in &plugin.without_optional_scope {
+                let mut set = Self::now(plugins);
+                set.0[at] = earlier;
+                all.push(set);
+            }
+        }
+        all
     }
 
     /// The lists that become this one if `builtin:header-key` is added at their end. The first key counts,

@@ -18,6 +18,7 @@ const HEADERS: [&str; 9] = [
     "X-Amz-Sns-Subscription-Arn",
     "X-Amz-Sns-Message-Id",
 ];
+const ACCOUNTS: [&str; 3] = ["Stripe-Account", "OpenAI-Project", "Anthropic-Workspace-Id"];
 const KEY_SET: &str = "/.well-known/jwks.json";
 const RECEIPT: &str = "Idempotency-Receipt";
 
@@ -89,7 +90,13 @@ impl Application {
                     .chain([without_key])
                     .collect();
             }
-            "anthropic" | "openai" => &["/v1/messages"],
+            "anthropic" | "openai" | "outbound" => {
+                let plain = self.post("/v1/messages", "{}");
+                let for_account = of_caller("/v1/messages").key("of-an-account").json("{}");
+                let for_account =
+                    ACCOUNTS.iter().fold(for_account, |call, name| call.header(name, "one"));
+                return vec![plain, for_account];
+            }
             "cloud-tasks" => &["/tasks/pay"],
             "eventbridge" => &["/eventbridge"],
             "pubsub" => &["/pubsub"],

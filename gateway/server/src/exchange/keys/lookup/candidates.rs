@@ -5,6 +5,7 @@ use oncegate_core::{Fingerprint, Identity, Key, OnUnknown};
 use oncegate_plugin_host::KeySource;
 use oncegate_policy::KeyRule;
 
+use super::optional_scope;
 use super::outputs::{RuleOutput, RuleOutputs, Source};
 use super::plan::{Access, Plan, PlannedRecord, Receipts};
 use super::releases::{ReleaseDerivation, Strategy, release_derivations, with_earlier_releases};
@@ -37,6 +38,7 @@ pub(super) struct Candidates {
     /// The identity by the current rule, or by the overlap if only that finds a key.
     primary: Option<Identity>,
     replaces_unsettled: bool,
+    has_optional_scope: bool,
     /// The identity of a webhook without its endpoint. Operators search by it.
     searched_as: Option<Identity>,
     /// Whether 0.2.0 must not use superseded records for which it would forward another key.
@@ -162,7 +164,7 @@ impl Candidates {
         for derived in derivations {
             match derived.and_then(|one| candidate(context, settings, *rule, output, one)) {
                 Ok(mut new) => {
-                    if *source == Source::Superseded {
+                    if matches!(source, Source::Superseded | Source::WithoutOptionalScope) {
                         let is_derived = new.is_derived;
                         new.planned.superseded = Some(TokenSuffix::Superseded { is_derived });
                         self.locks_superseded = relies_on_forwarded_key(context.guard());
@@ -215,7 +217,11 @@ impl Candidates {
         let after = before.split_off(at + 1);
         let primary = before.remove(at);
         let mut plan = Plan::single(key, is_derived, primary);
-        if self.list.iter().any(|one| one.release == Compat::V0_2 && !has_record(one)) {
+        let is_narrowed =
+            self.list.iter().any(|one| one.release == Compat::V0_2 && !has_record(one));
+        if self.has_optional_scope {
+            plan.mark = TokenSuffix::OptionalScope { is_narrowed };
+        } else if is_narrowed {
             plan.mark = TokenSuffix::Narrowed { is_derived };
         } else if let Some(identity) = self.searched_as {
             plan.mark = TokenSuffix::SearchedAs(identity);
@@ -250,12 +256,16 @@ impl Candidates {
         match source {
             Source::Plugins => {
                 self.primary = Some(identity);
+                self.has_optional_scope = optional_scope::is_set(context, rule.plugins, output);
                 self.replaces_unsettled = replaces_unsettled(context, *rule, output);
             }
             Source::Alternative | Source::Superseded if is_webhook(context, *rule, output) => {
                 self.searched_as = Some(identity);
             }
-            Source::Alternative | Source::Superseded | Source::Frozen => {}
+            Source::Alternative
+            | Source::Superseded
+            | Source::Frozen
+            | Source::WithoutOptionalScope => {}
         }
     }
 }

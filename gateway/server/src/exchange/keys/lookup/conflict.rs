@@ -37,7 +37,12 @@ pub(crate) enum Action {
 pub(crate) fn needs_record(plan: &Plan, planned: &PlannedRecord, verdict: &ReserveVerdict) -> bool {
     let is_granted = matches!(verdict, ReserveVerdict::Proceed { .. });
     let may_replace = plan.replaces_unsettled && *verdict == ReserveVerdict::Mismatch;
-    !is_granted && (planned.access != Access::Owner || may_replace || planned.superseded.is_some())
+    let may_be_of_account = has_optional_scope(plan) && *verdict != ReserveVerdict::Mismatch;
+    !is_granted
+        && (planned.access != Access::Owner
+            || may_replace
+            || may_be_of_account
+            || planned.superseded.is_some())
 }
 
 /// `verdict` refused the reservation. `record` was read from the store at about `now`.
@@ -54,8 +59,12 @@ pub(crate) fn judge(
         return Action::Answer(ReserveVerdict::Unknown { reason, answer: None });
     }
     // The record's creator has a record by today's rule too, and that one decides.
-    if planned.superseded.is_some() && owner::is_superseded(&record.claim.owner) {
+    if planned.superseded.is_some() && owner::is_by_corrected_rule(&record.claim.owner) {
         return Action::Skip;
+    }
+    // An account holds this record for other gateways. See [`super::optional_scope`].
+    if has_optional_scope(plan) && owner::is_superseded(&record.claim.owner) {
+        return Action::Answer(ReserveVerdict::Mismatch);
     }
     let is_by_name = planned.access != Access::Owner;
     let is_mismatch = verdict == ReserveVerdict::Mismatch;
@@ -108,13 +117,20 @@ pub(crate) fn may_probe(
     })
 }
 
+fn has_optional_scope(plan: &Plan) -> bool {
+    matches!(plan.mark, TokenSuffix::OptionalScope { .. })
+}
+
 /// Whether the record has this request's scope, and not another one that 0.2.0 treats as the same.
 fn is_callers(plan: &Plan, planned: &PlannedRecord, record: &Record) -> bool {
     match planned.access {
         Access::Owner => true,
         Access::Name { .. } => {
             !owner::is_narrowed(&record.claim.owner)
-                || matches!(plan.mark, TokenSuffix::Narrowed { .. })
+                || matches!(
+                    plan.mark,
+                    TokenSuffix::Narrowed { .. } | TokenSuffix::OptionalScope { is_narrowed: true }
+                )
         }
         Access::SharedName | Access::UncertainName => false,
     }

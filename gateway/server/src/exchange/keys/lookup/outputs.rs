@@ -8,6 +8,7 @@ use http::header::CONTENT_ENCODING;
 use oncegate_plugin_host::{self as plugin_host, DeriveError};
 use oncegate_policy::{KeyRule, OldRuleUse};
 
+use super::optional_scope;
 use super::superseded::{RELEASES, view_if_different};
 use crate::base::pass_reason::PassReason;
 use crate::base::problem::Problem;
@@ -59,6 +60,8 @@ pub(super) enum Source {
     Superseded,
     /// The plugins as 0.1.0 ran them.
     Frozen,
+    /// The plugin before it got that setting. See [`optional_scope`].
+    WithoutOptionalScope,
 }
 
 impl Purpose {
@@ -81,6 +84,7 @@ pub(super) fn is_only_output(input: Input<'_>, output: &PluginOutput) -> bool {
     let Input { context, view, .. } = input;
     let called = &context.rule().plugins[..=output.plugin];
     output.tracking.other.is_none()
+        && !optional_scope::is_set(context, called, output)
         && overlap(context, Purpose::Identities).is_none()
         && !differs_in_0_1(context, called, view)
         && RELEASES.into_iter().all(|release| {
@@ -146,6 +150,8 @@ async fn by_rule<'a>(
         Ok(output) => {
             called = &rule.plugins[..=output.plugin];
             list.extend(with_alternative(output, Source::Plugins));
+            let common = optional_scope::common_output(context, &list[0]);
+            list.extend(common);
         }
         Err(failed @ NoKey::Failed(_)) => return Err(failed),
         // A plugin's refusal, as for a wrong signature, also denies access to stored answers.

@@ -45,7 +45,7 @@ impl Receipts {
             let only_with = match source {
                 Source::Plugins => Vec::new(),
                 Source::Alternative => identities(context, *rule, output),
-                Source::Superseded | Source::Frozen => continue,
+                Source::Superseded | Source::Frozen | Source::WithoutOptionalScope => continue,
             };
             let receipt = receipt(context, *rule, output);
             receipts.list.extend(receipt.map(|receipt| Receipt { only_with, ..receipt }));

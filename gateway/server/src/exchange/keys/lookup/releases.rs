@@ -26,6 +26,8 @@ pub(super) enum RecordFilter {
     /// A record that is not marked as that of a derived key. An unmarked record counts, because
     /// executing twice is worse than refusing.
     NotDerived,
+    /// A record from before the plugin got its `optional_scope`.
+    Uncorrected,
     Any,
 }
 
@@ -46,6 +48,7 @@ impl RecordFilter {
         match self {
             Self::Unmarked => !owner::is_of(token, operation) && !owner::is_of(token, former),
             Self::NotDerived => !owner::is_derived(token),
+            Self::Uncorrected => !owner::is_by_corrected_rule(token),
             Self::Any => true,
         }
     }
@@ -87,6 +90,7 @@ pub(super) fn with_earlier_releases(
     let strategy = match source {
         Source::Plugins | Source::Superseded => Strategy::Reserve,
         Source::Alternative | Source::Frozen => look_first,
+        Source::WithoutOptionalScope => Strategy::LookFirst(RecordFilter::Uncorrected),
     };
     let (release, access) = (Compat::Current, Access::Owner);
     let mut today = match current {

@@ -1,0 +1,33 @@
+//! The records from before a plugin got its `optional_scope`. Adding that setting needs no overlap.
+//!
+//! Until then, all accounts of a caller had one identity for a key: the *common* one. A request that names no
+//! account still has it, and marks its record. A request for an account looks there first, and takes only an
+//! unmarked record for its own.
+//!
+//! While gateways without the setting may be serving, it reserves the common identity too, as a
+//! [superseded](super::superseded) record. Always doing that would store each answer twice, and take the key from
+//! the request without an account.
+
+use super::outputs::{RuleOutput, Source};
+use crate::exchange::keys::identity::PluginOutput;
+use crate::exchange::request::context::Context;
+
+/// Whether the plugin that has found the key has the setting.
+pub(super) fn is_set(context: &Context, plugins: &[String], output: &PluginOutput) -> bool {
+    context.generation.optional_scope(&plugins[output.plugin]).is_some()
+}
+
+/// The output that gives the common identity, if the request has an optional part.
+pub(super) fn common_output<'a>(context: &Context, own: &RuleOutput<'a>) -> Option<RuleOutput<'a>> {
+    let RuleOutput { rule, output, .. } = own;
+    let required = context.generation.optional_scope(&rule.plugins[output.plugin])?.required_parts;
+    let optional = output.tracking.scope.len().checked_sub(required).filter(|count| *count > 0)?;
+    let mut output = output.clone();
+    output.tracking.scope.drain(..optional);
+    let fleet = context.gateway.fleet.membership.snapshot.load();
+    let source = match fleet.differences.iter().any(|difference| difference.can_run_twice) {
+        true => Source::Superseded,
+        false => Source::WithoutOptionalScope,
+    };
+    Some(RuleOutput { rule: *rule, output, source })
+}
