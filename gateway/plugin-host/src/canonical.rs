@@ -34,3 +34,4 @@ pub(crate) use self::document::Json;
 pub(crate) use self::flaw::{Flaw, JsonError};
 pub(crate) use self::list::List;
 pub(crate) use self::pointer::{Pointer, array_index};
+pub(crate) use self::writer::is_flawless;

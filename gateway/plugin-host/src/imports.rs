@@ -471,7 +471,8 @@ fn json_at(
     let is_excused = body.len() > READ_BYTES_MAX && pointer.len() <= EXCUSED_POINTER_BYTES_MAX;
     let pointer = Pointer::parse(pointer).ok_or(BodyError::BadPointer)?;
     let began = is_excused.then(Instant::now);
-    let value = cache.json(body)?.at(&pointer);
+    let field = cache.json_field(body, pointer)?;
+    let value = field.as_ref().and_then(|(json, at)| json.at(at));
     *excused = began.map_or(Duration::ZERO, |began| began.elapsed());
     let Some(value) = value else { return Ok(None) };
     let Some(flaw) = cache.has_lenient_json().then(|| value.flaw()).flatten() else {

@@ -21,7 +21,7 @@ pub fn was_read_leniently(request: &Request) -> bool {
 pub fn is_read_leniently(part: &Part, request: &Request) -> bool {
     match part {
         Part::BodyJson | Part::JsonPointer(_) | Part::JsonWithout(_) | Part::JsonList(_) => {
-            request.json().is_ok() && request.cache.has_lenient_json()
+            request.cache.is_flawed_json(&request.body)
         }
         Part::FormField(_) | Part::FormWithout(_) => {
             request.form().is_some() && request.cache.has_lenient_form()

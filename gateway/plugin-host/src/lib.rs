@@ -51,6 +51,7 @@ mod instance;
 mod instrument;
 #[doc(hidden)]
 pub mod internal;
+mod json_field;
 mod json_list;
 mod json_scanner;
 mod layout;

@@ -55,6 +55,12 @@ impl Outline {
         scanner.peek().is_none().then(|| Self { root, indexed: Mutex::default() })
     }
 
+    /// The same for a text that has been checked.
+    pub(crate) fn of_valid(text: &[u8]) -> Self {
+        let root = text.len() - text.trim_ascii_start().len()..text.trim_ascii_end().len();
+        Self { root, indexed: Mutex::default() }
+    }
+
     /// The position of the value at `pointer`. `text` is the one that the outline was made of.
     pub(crate) fn find(&self, text: &[u8], pointer: &Pointer) -> Result<Option<Span>, JsonError> {
         let mut indexed = self.indexed.lock();
@@ -62,6 +68,9 @@ impl Outline {
         for (depth, step) in pointer.steps().enumerate() {
             if depth == STEPS_MAX {
                 return Err(JsonError::TooDeep);
+            }
+            if text[span.start] == b'[' && array_index(step).is_none() {
+                return Ok(None);
             }
             let children = match indexed.entry(span.start) {
                 Entry::Occupied(known) => known.into_mut(),

@@ -149,8 +149,11 @@ impl Part {
             Self::BodyBytes => one("body".into(), Some(request.body.clone())),
             Self::BodyJson => parsed(out, "body-json", request, json().map(whole)),
             Self::JsonPointer(text) => {
-                let at = pointer(text)?;
-                parsed(out, format!("json:{text}"), request, json().map(|it| Source::Json(it, at)));
+                let field = request.cache.json_field(&request.body, pointer(text)?).ok();
+                let source = field.map(|field| {
+                    field.map_or(Source::Bytes(None), |(json, at)| Source::Json(json, at))
+                });
+                parsed(out, format!("json:{text}"), request, source);
             }
             Self::JsonWithout(left_out) => {
                 let pointers = pointers(left_out)?;

@@ -13,6 +13,7 @@ use sha2::{Digest, Sha256};
 
 use crate::canonical::{Flaw, Json, JsonError, Pointer};
 use crate::form::Form;
+use crate::json_field::{self, FieldFinder, Lookup};
 use crate::json_scanner::Span;
 use crate::multipart::{self, Parts};
 use crate::outline::Outline;
@@ -72,6 +73,7 @@ pub struct Answer {
 pub struct BodyCache {
     sha256: OnceLock<[u8; 32]>,
     json: OnceLock<Result<Arc<Json>, JsonError>>,
+    fields: FieldFinder,
     /// Whether a document with flaws has been used.
     has_lenient_json: AtomicBool,
     /// Why a plugin did not get a value of such a document.
@@ -154,7 +156,33 @@ impl BodyCache {
         Ok(json)
     }
 
+    /// A document that has the value at `pointer` if the body has it, and its place there. `None` if it is known
+    /// to be absent.
+    pub(crate) fn json_field(
+        &self,
+        body: &[u8],
+        pointer: Pointer,
+    ) -> Result<Option<(Arc<Json>, Pointer)>, JsonError> {
+        if body.len() >= json_field::BODY_BYTES_MIN && self.json.get().is_none() {
+            match self.fields.find(body, &pointer) {
+                Lookup::Found(value) => return Ok(Some((Arc::new(value), Pointer::default()))),
+                Lookup::Absent => return Ok(None),
+                Lookup::NeedsWhole => {}
+            }
+        }
+        Ok(Some((Arc::clone(self.json(body)?), pointer)))
+    }
+
+    /// Whether the body is JSON that only the lenient parser reads.
+    pub(crate) fn is_flawed_json(&self, body: &[u8]) -> bool {
+        self.fields.outline().is_none() && self.json(body).is_ok() && self.has_lenient_json()
+    }
+
     fn parsed_json(&self, body: &[u8]) -> Result<&Arc<Json>, JsonError> {
+        // From here on, fields are found in the canonical text.
+        if let (None, Some(outline)) = (self.json.get(), self.fields.outline()) {
+            outline.trim();
+        }
         let parse = || match self.parsers {
             Parsers::Current => Json::parse_leniently(body).map(Arc::new),
             Parsers::V0_2 | Parsers::V0_3 => Json::parse(body).map(Arc::new),
@@ -357,5 +385,20 @@ mod tests {
         check("a=b=c", "a", &[b"b=c"]);
         check("a=%FF&a=%FE&a=%zz", "a", &[b"\xff", b"\xfe", b"%zz"]);
         check("", "a", &[]);
+    }
+
+    #[test]
+    fn a_field_of_a_large_body_is_found_without_writing_the_rest() {
+        let body = format!(r#"{{"rest":"{}","id":{{"b":1.0,"a":2}}}}"#, "x".repeat(1 << 20));
+        let cache = BodyCache::default();
+        let field = |pointer: &str| {
+            let pointer = Pointer::parse(pointer).expect("a pointer");
+            let (json, at) = cache.json_field(body.as_bytes(), pointer).expect("JSON")?;
+            Some(json.at(&at)?.to_text())
+        };
+        assert_eq!(field("/id").as_deref(), Some(r#"{"a":2,"b":1}"#));
+        assert_eq!(field("/other"), None);
+        assert!(!cache.is_flawed_json(body.as_bytes()) && cache.json.get().is_none());
+        assert_eq!(field("/rest").map(|text| text.len()), Some((1 << 20) + 2));
     }
 }

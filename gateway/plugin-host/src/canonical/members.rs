@@ -33,7 +33,7 @@ pub(super) fn close(members: &mut [Member], out: &mut Vec<u8>, moved: &mut Vec<u
         return false;
     }
     let (start, moved_start) = (members[0].start as usize, moved.len());
-    let is_repeated = !sort_few(members) && sort(members, out);
+    let is_repeated = has_repeated(members, out);
     out.extend_from_slice(&[0; SLACK_BYTES]);
     moved.reserve(out.len() - start);
     if is_repeated {
@@ -57,6 +57,12 @@ pub(super) fn close(members: &mut [Member], out: &mut Vec<u8>, moved: &mut Vec<u
     }
     out.push(b'}');
     is_repeated
+}
+
+/// Sorts the positions of the members, and returns whether a name is repeated.
+#[inline(always)]
+pub(super) fn has_repeated(members: &mut [Member], out: &[u8]) -> bool {
+    !sort_few(members) && sort(members, out)
 }
 
 impl Member {

@@ -25,7 +25,8 @@ const NOT_FINITE: [&[u8]; 3] = [b"NaN", b"Infinity", b"-Infinity"];
 /// the real name.
 const UNWRITABLE_NAME: &[u8] = "\"\u{fffd}\":".as_bytes();
 
-struct Writer<'a> {
+/// Without `KEEPS`, it only checks the text: `out` then has just the names of the open objects.
+struct Writer<'a, const KEEPS: bool> {
     text: &'a [u8],
     /// Whether all of `text` is UTF-8. If not, each string is checked.
     is_utf_8: bool,
@@ -48,15 +49,7 @@ pub(super) fn write(
     if text.len() > DOCUMENT_BYTES_MAX {
         return Err(JsonError::NotJson);
     }
-    let mut writer = Writer {
-        text,
-        is_utf_8: str::from_utf8(text).is_ok(),
-        is_lenient,
-        error: None,
-        out: Vec::with_capacity(text.len() + 2 * SLACK_BYTES),
-        moved: Vec::new(),
-        members: Vec::with_capacity(MEMBERS_USUAL),
-    };
+    let mut writer = Writer::<true>::new(text, is_lenient);
     let ended = writer.document();
     let Writer { error, mut out, moved, members, .. } = writer;
     drop(members);
@@ -70,7 +63,24 @@ pub(super) fn write(
     Ok((out, error))
 }
 
-impl<'a> Writer<'a> {
+/// Whether the text is exactly one value without flaws.
+pub(crate) fn is_flawless(text: &[u8]) -> bool {
+    text.len() <= DOCUMENT_BYTES_MAX && Writer::<false>::new(text, false).document().is_some()
+}
+
+impl<'a, const KEEPS: bool> Writer<'a, KEEPS> {
+    fn new(text: &'a [u8], is_lenient: bool) -> Self {
+        Self {
+            text,
+            is_utf_8: str::from_utf8(text).is_ok(),
+            is_lenient,
+            error: None,
+            out: Vec::with_capacity(2 * SLACK_BYTES + if KEEPS { text.len() } else { 0 }),
+            moved: Vec::new(),
+            members: Vec::with_capacity(MEMBERS_USUAL),
+        }
+    }
+
     fn document(&mut self) -> Option<()> {
         let mut start = 0;
         if self.text.starts_with(BYTE_ORDER_MARK) {
@@ -99,7 +109,8 @@ impl<'a> Writer<'a> {
     fn value(&mut self, at: usize, depth: u32) -> Option<usize> {
         yielding::step();
         let (first, at) = self.peek(at)?;
-        match first {
+        let written = self.out.len();
+        let end = match first {
             b'"' => self.string(at),
             b'0'..=b'9' => self.number(at, 0),
             b'{' if depth < DEPTH_MAX => self.object(at, depth + 1),
@@ -109,7 +120,11 @@ impl<'a> Writer<'a> {
             b'n' => self.word(at, b"null"),
             b'-' if self.text.get(at + 1)?.is_ascii_digit() => self.number(at, 1),
             _ => self.flawed_value(at),
+        };
+        if !KEEPS {
+            self.out.truncate(written);
         }
+        end
     }
 
     fn array(&mut self, mut at: usize, depth: u32) -> Option<usize> {
@@ -121,7 +136,9 @@ impl<'a> Writer<'a> {
         loop {
             let end = self.value(at + 1, depth)?;
             let (next, end) = self.peek(end)?;
-            self.out.push(next);
+            if KEEPS {
+                self.out.push(next);
+            }
             match next {
                 b',' => at = end,
                 b']' => return Some(end + 1),
@@ -146,8 +163,21 @@ impl<'a> Writer<'a> {
                 b'}' => break,
                 _ => return None,
             }
+            // A repeated name ends a check early, since the shortest members take the most memory.
+            let count = self.members.len() - first;
+            if !KEEPS
+                && count >= MEMBERS_WIDE
+                && count.is_power_of_two()
+                && members::has_repeated(&mut self.members[first..], &self.out)
+            {
+                return None;
+            }
         }
-        if members::close(&mut self.members[first..], &mut self.out, &mut self.moved) {
+        let has_repeated = match KEEPS {
+            true => members::close(&mut self.members[first..], &mut self.out, &mut self.moved),
+            false => members::has_repeated(&mut self.members[first..], &self.out),
+        };
+        if has_repeated {
             self.tolerate(JsonError::DuplicateName)?;
         }
         self.members.truncate(first);
@@ -180,7 +210,7 @@ impl<'a> Writer<'a> {
     #[inline(never)]
     fn any_member(&mut self, at: usize, depth: u32) -> Option<(u64, usize)> {
         let start = self.out.len();
-        let name_end = self.any_string(at)?;
+        let name_end = self.any_string::<true>(at)?;
         let (b':', colon) = self.peek(name_end)? else { return None };
         self.out.push(b':');
         let end = self.value(colon + 1, depth)?;
@@ -207,7 +237,7 @@ impl<'a> Writer<'a> {
     #[inline(always)]
     fn string(&mut self, start: usize) -> Option<usize> {
         let Some((window, length)) = self.short_string(start) else {
-            return self.any_string(start);
+            return self.any_string::<KEEPS>(start);
         };
         append_of(window, length, &mut self.out);
         Some(start + length)
@@ -221,12 +251,15 @@ impl<'a> Writer<'a> {
     }
 
     #[inline(never)]
-    fn any_string(&mut self, start: usize) -> Option<usize> {
+    fn any_string<const COPIES: bool>(&mut self, start: usize) -> Option<usize> {
         let (text, out_start, mut flaw) = (self.text, self.out.len(), None);
         let (mut copied, mut at) = (start, string::skip_canonical(text, start + 1));
         while *text.get(at)? != b'"' {
             yielding::step();
-            append(&text[copied..], at - copied, &mut self.out);
+            match COPIES {
+                true => append(&text[copied..], at - copied, &mut self.out),
+                false => self.out.truncate(out_start),
+            }
             let (length, is_character) = string::copy_escape(&text[at..], &mut self.out)?;
             if !is_character {
                 flaw = Some(Flaw::Unwritable);
@@ -234,7 +267,9 @@ impl<'a> Writer<'a> {
             copied = at + length;
             at = string::skip_canonical(text, copied);
         }
-        append(&text[copied..], at + 1 - copied, &mut self.out);
+        if COPIES {
+            append(&text[copied..], at + 1 - copied, &mut self.out);
+        }
         if !self.is_utf_8 && str::from_utf8(&text[start..at]).is_err() {
             flaw = Some(Flaw::NotJson);
         }

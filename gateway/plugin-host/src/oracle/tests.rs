@@ -6,8 +6,9 @@ use proptest::prelude::*;
 use sha2::{Digest, Sha256};
 
 use super::{canonical, disposition, form, inputs, outline, parts};
-use crate::canonical::Pointer;
+use crate::canonical::{Pointer, is_flawless};
 use crate::entries::Entries;
+use crate::json_field::{BODY_BYTES_MIN, FieldFinder, Lookup};
 use crate::request::{Parsers, Request};
 use crate::{JsonList, Part};
 
@@ -34,6 +35,7 @@ fn compare(part: Part, request: &Request) {
 
 fn compare_json(body: &[u8], pointers: &[String]) {
     let (error, outline) = (canonical::Json::parse(body).err(), outline::Outline::of(body));
+    assert_eq!(is_flawless(body), error.is_none(), "{}", body.escape_ascii());
     for request in &requests("application/json", body)[..2] {
         let tree = parts::json(request);
         assert_eq!(request.cache.strict_json(body).err(), error, "{:?}", request.body);
@@ -51,6 +53,12 @@ fn compare_json(body: &[u8], pointers: &[String]) {
                 );
             }
             let (old, new) = (parts::pointer(at), Pointer::parse(at).expect("a pointer"));
+            let in_whole = request.json().ok().and_then(|json| Some(json.at(&new)?.to_text()));
+            match FieldFinder::default().find(body, &new) {
+                Lookup::Found(alone) => assert_eq!(Some(alone.root().to_text()), in_whole),
+                Lookup::Absent => assert_eq!(in_whole, None),
+                Lookup::NeedsWhole => {}
+            }
             let flaw = request.json().ok().and_then(|json| json.at(&new)?.flaw());
             assert_eq!(flaw, tree.as_ref().and_then(|tree| tree.at(&old)?.flaw()));
             let outline = outline.as_ref().ok_or(canonical::JsonError::NotJson);
@@ -72,6 +80,19 @@ proptest! {
     #[test]
     fn fuzz_json_is_read_as_by_0_4(body in inputs::json(), pointers in vec(inputs::pointers(), 1..4)) {
         compare_json(&body, &pointers);
+    }
+
+    #[test]
+    fn fields_of_a_large_body_are_found_as_by_0_4(body in inputs::json(), pointers in vec(inputs::pointers(), 1..4)) {
+        let body = [body, vec![b' '; BODY_BYTES_MIN]].concat();
+        for request in &requests("application/json", &body)[..2] {
+            for at in &pointers {
+                compare(Part::JsonPointer(at.clone()), request);
+            }
+            let is_flawed = parts::json(request).is_some() && canonical::Json::parse(&body).is_err();
+            prop_assert_eq!(request.cache.has_lenient_json(), is_flawed);
+            prop_assert_eq!(request.cache.is_flawed_json(&body), is_flawed);
+        }
     }
 
     #[test]
