@@ -118,7 +118,7 @@ impl Lines {
         let RecordingRequest { bodies, operation, requests, bytes, seconds, .. } = request;
         let queue = gateway.recordings.begin(operation).ok_or(Rejection::Recording)?;
         let until = Instant::now() + Duration::from_secs(seconds);
-        let writer = Some(LineWriter::new(bodies));
+        let writer = Some(LineWriter::new(&gateway.overload, bodies));
         let lines = Self { gateway, queue, writer, requests, bytes, until, written: 0 };
         let event = if bodies { "record-bodies" } else { "record" };
         lines.gateway.audit.note(event, Some(author), remote).await.map_err(Rejection::audit)?;
@@ -134,10 +134,10 @@ impl Lines {
             () = tokio::time::sleep_until(self.until) => return None,
             () = self.gateway.drain_began.cancelled() => return None,
         };
-        let mut writer = self.writer.take()?;
+        let (mut writer, gateway) = (self.writer.take()?, Arc::clone(&self.gateway));
         // A large body takes milliseconds.
         let writing = async move {
-            let line = writer.line(&capture);
+            let line = writer.line(&gateway.overload, &capture).await;
             (writer, line)
         };
         let (writer, line) = self.gateway.blocking_pool.run(writing).await;

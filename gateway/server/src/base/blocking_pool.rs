@@ -8,9 +8,10 @@ use std::panic::resume_unwind;
 use std::path::Path;
 use std::sync::Arc;
 
+use http::HeaderMap;
 use oncegate_config::bounded;
 use oncegate_plugin_host::internal::{content_bytes, is_compressed};
-use oncegate_plugin_host::{Request, yielding};
+use oncegate_plugin_host::{Request, decompress, yielding};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
@@ -36,6 +37,11 @@ pub(crate) fn may_be_large(request: &Request) -> bool {
                 || content_bytes(request, INLINE_BYTES_MAX, usize::MAX) > INLINE_BYTES_MAX
         }
     }
+}
+
+/// The content of a compressed answer, if it is small enough for a serving thread.
+pub(crate) fn small_content(headers: &HeaderMap, body: &[u8]) -> Option<Vec<u8>> {
+    (!is_large(body)).then(|| decompress(headers, body, INLINE_BYTES_MAX))?
 }
 
 /// Clones share the limit.

@@ -30,7 +30,7 @@ impl<'a> JsonText<'a> {
 
     /// Calls `each` with every member, if this is an object.
     pub(crate) fn members(self, each: impl FnMut(&str, Self)) {
-        if self.0.starts_with('{') {
+        if self.is_object() {
             self.children(each);
         }
     }
@@ -43,6 +43,15 @@ impl<'a> JsonText<'a> {
             count += 1;
         });
         Some(count)
+    }
+
+    /// The content, if this is a string.
+    pub(crate) fn string(self) -> Option<String> {
+        serde_json::from_str(self.0).ok()
+    }
+
+    pub(crate) fn is_object(self) -> bool {
+        self.0.starts_with('{')
     }
 
     pub(crate) fn is_null(self) -> bool {

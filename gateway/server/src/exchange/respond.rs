@@ -82,11 +82,13 @@ pub(super) fn joined(request: &Buffered, stored: StoredHead, body: Body) -> Repl
 
 /// `None` if the memory budget for answers is used up.
 fn stored(request: &Buffered, outcome: Outcome, mut answer: Answer) -> Option<Reply> {
-    let body = request.context.gateway.overload.replay(take(&mut answer.body))?;
+    let overload = &request.context.gateway.overload;
+    let body = overload.replay(take(&mut answer.body))?;
     let StoredHead { mut head, trailers, remembered, echoed } = answer.into();
     let drop = &request.context.guard().replay_drop;
     echo::adapt(&mut head.headers, echoed, &request.view.headers, drop);
-    let response = protocol::replay(&request.view.headers, Response::from_parts(head, body));
+    let response =
+        protocol::replay(overload, &request.view.headers, Response::from_parts(head, body));
     let response = response.map(|body| with_trailers(body, trailers));
     Some(repeated(request, outcome, response, Replay { remembered, is_live: false }))
 }

@@ -145,7 +145,7 @@ async fn call(
             let (head, body) = pass::streamed_response(response, &route.upstream).into_parts();
             let outcome = settle::outcome_by_head(context.guard(), &parts.headers, &head);
             let (limit, charge) =
-                (context.guard().max_answer, context.gateway.overload.shadow_charge());
+                (context.guard().max_answer, context.gateway.overload.optional_charge());
             let tee =
                 Tee::new(&context.gateway.tasks, &head, body, limit, charge, drain_limit, sender);
             let response = Response::from_parts(head, Body::new(tee));

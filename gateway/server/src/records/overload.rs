@@ -3,6 +3,7 @@
 //!
 //! The size of an answer is known only when its operation has run. So with `overload.memory`, a large answer
 //! stays in its upstream connection until there is room for it, and no new operation starts meanwhile.
+//! Only while the gateway itself causes that wait, by parsing answers, may a few operations overtake.
 
 mod budget;
 mod readers;
@@ -19,7 +20,7 @@ use tokio::time::timeout;
 use self::budget::Budget;
 pub(crate) use self::budget::Charge;
 use self::readers::Readers;
-pub(crate) use self::readers::content_bytes;
+pub(crate) use self::readers::{Room, content_bytes};
 use self::scopes::Scopes;
 pub(crate) use self::scopes::{ScopeDigest, scope_digest};
 
@@ -30,9 +31,15 @@ const ROOM_TIMEOUT: Duration = Duration::from_secs(30);
 /// The bytes of answers that are with the store at a time. Encoding, sealing and sending copy each about
 /// six times. The limit also keeps a slow store from timing out on all of them together.
 const WRITING_BYTES: usize = 4 << 20;
+/// Operations at a time that overtake waiting answers. Each may add its own answer to those.
+const OVERTAKING_MAX: usize = 8;
 
 /// The permit to execute one operation.
-pub(crate) type ExecutionSlot = OwnedSemaphorePermit;
+#[derive(Debug)]
+pub(crate) struct ExecutionSlot {
+    _running: OwnedSemaphorePermit,
+    _overtaking: Option<OwnedSemaphorePermit>,
+}
 
 /// The permit to hand one large answer to the store.
 pub(crate) type WritingTurn = OwnedSemaphorePermit;
@@ -40,6 +47,7 @@ pub(crate) type WritingTurn = OwnedSemaphorePermit;
 #[derive(Debug)]
 pub(crate) struct Overload {
     running: Arc<Semaphore>,
+    overtaking: Arc<Semaphore>,
     waiting: Semaphore,
     max_wait: Duration,
     bodies: Arc<Budget>,
@@ -51,19 +59,24 @@ pub(crate) struct Overload {
     pub(crate) request_readers: Readers,
     /// For answers and protocol plugins, which must not wait behind new requests.
     pub(crate) answer_readers: Readers,
+    /// For the content of compressed answers, which is held while it waits for `answer_readers`.
+    pub(crate) answer_contents: Readers,
+    /// What a recording may keep until it ends.
+    pub(crate) recording_bytes: usize,
     pub(crate) scopes: Scopes,
 }
 
 impl Overload {
     pub(crate) fn new(settings: &settings::Overload) -> Self {
         let answers = Budget::new(settings.answer_memory);
-        // Both together fit into the quarter that streams leave.
-        let readers = || {
-            Readers::new(settings.memory.map(|_| Arc::clone(&answers)), settings.answer_memory / 8)
-        };
+        let share = settings.answer_memory / 8;
+        let readers = || Readers::new(settings.memory.map(|_| Arc::clone(&answers)), share);
         Self {
             request_readers: readers(),
             answer_readers: readers(),
+            answer_contents: readers(),
+            recording_bytes: share,
+            overtaking: Arc::new(Semaphore::new(OVERTAKING_MAX)),
             running: Arc::new(Semaphore::new(settings.max_running)),
             waiting: Semaphore::new(settings.max_waiting),
             max_wait: settings.max_wait,
@@ -78,12 +91,11 @@ impl Overload {
     /// Waits for a slot, behind the answers that wait for memory. `None` if the queue is full or the wait
     /// times out. Also `None` while answers exceed their budget, because the answer of an execution cannot be refused.
     pub(crate) async fn acquire_slot(&self) -> Option<ExecutionSlot> {
-        if self.answers.is_exceeded() {
+        let excess = self.answers.excess();
+        if excess > 0 && excess > self.parsing_bytes() {
             return None;
         }
-        if !self.answers.has_waiter()
-            && let Ok(slot) = Arc::clone(&self.running).try_acquire_owned()
-        {
+        if let Some(slot) = self.slot_at_once() {
             return Some(slot);
         }
         let _place = self.waiting.try_acquire().ok()?;
@@ -91,7 +103,26 @@ impl Overload {
             self.answers.after_waiters().await;
             Arc::clone(&self.running).acquire_owned().await
         };
-        Box::pin(timeout(self.max_wait, waiting)).await.ok()?.ok()
+        match Box::pin(timeout(self.max_wait, waiting)).await {
+            Ok(running) => Some(ExecutionSlot { _running: running.ok()?, _overtaking: None }),
+            Err(_elapsed) => self.slot_at_once(),
+        }
+    }
+
+    fn slot_at_once(&self) -> Option<ExecutionSlot> {
+        let overtaking = match self.answers.has_waiter() {
+            false => None,
+            // Slow clients or a slow store hold the memory, perhaps until a new answer could not be stored.
+            true if self.answer_readers.taken() == 0 => return None,
+            true => Some(Arc::clone(&self.overtaking).try_acquire_owned().ok()?),
+        };
+        let running = Arc::clone(&self.running).try_acquire_owned().ok()?;
+        Some(ExecutionSlot { _running: running, _overtaking: overtaking })
+    }
+
+    /// What readers hold of the budget. It is soon free again, so it delays large answers, but refuses no request.
+    fn parsing_bytes(&self) -> usize {
+        self.request_readers.taken() + self.answer_readers.taken() + self.answer_contents.taken()
     }
 
     /// A buffer for a request body. `declared` is its `Content-Length`.
@@ -110,7 +141,8 @@ impl Overload {
     /// unused, any size fits: otherwise a stored answer above the limit could never be replayed.
     pub(crate) fn replay(&self, body: Vec<u8>) -> Option<Bytes> {
         let mut charge = self.charge();
-        let fits = charge.try_set(body.capacity()) || charge.try_set_alone(body.capacity());
+        let fits = charge.try_set(body.capacity())
+            || charge.try_set_ignoring(body.capacity(), self.parsing_bytes());
         fits.then(|| Bytes::from_owner(CountedBody { body, _charge: charge }))
     }
 
@@ -148,8 +180,8 @@ impl Overload {
         if self.has_one_budget { ROOM_TIMEOUT } else { Duration::ZERO }
     }
 
-    /// An empty charge for the copy of an answer in shadow mode. Only `overload.memory` bounds those.
-    pub(crate) fn shadow_charge(&self) -> Option<Charge> {
+    /// An empty charge for the copy of an answer in shadow mode, or for a recording. Only `overload.memory` bounds those.
+    pub(crate) fn optional_charge(&self) -> Option<Charge> {
         self.has_one_budget.then(|| self.charge())
     }
 
@@ -231,7 +263,11 @@ pub(crate) mod tests {
     }
 
     fn overload(max_running: usize, max_waiting: usize, body_memory: usize) -> Overload {
-        Overload::new(&settings::Overload {
+        Overload::new(&limits(max_running, max_waiting, body_memory))
+    }
+
+    fn limits(max_running: usize, max_waiting: usize, body_memory: usize) -> settings::Overload {
+        settings::Overload {
             max_running,
             max_waiting,
             max_wait: Duration::from_secs(1),
@@ -241,7 +277,7 @@ pub(crate) mod tests {
             memory_limit: None,
             new_keys_per_second: 0,
             live_keys: 0,
-        })
+        }
     }
 
     #[tokio::test(start_paused = true)]
@@ -335,5 +371,22 @@ pub(crate) mod tests {
         assert!(!overload.body(None).add(&[3]), "the copy is still there");
         drop(copy);
         assert!(overload.body(None).add(&[3; 60]));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_few_operations_and_small_replays_overtake_answers_that_are_parsed() {
+        let overload = Overload::new(&settings::Overload { memory: Some(101), ..limits(99, 1, 1) });
+        let _first = overload.room_for(45).await.expect("room");
+        let mut second = Box::pin(overload.room_for(10));
+        assert!(futures::poll!(&mut second).is_pending());
+        let parsing = overload.answer_readers.take(12).await;
+        assert!(overload.replay(vec![1; 10]).is_some() && overload.replay(vec![1; 11]).is_none());
+        let mut slots = Vec::new();
+        while let Some(slot) = overload.acquire_slot().await {
+            slots.push(slot);
+        }
+        assert_eq!(slots.len(), OVERTAKING_MAX);
+        drop((slots, parsing));
+        assert!(overload.acquire_slot().await.is_none());
     }
 }

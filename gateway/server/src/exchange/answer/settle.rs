@@ -23,7 +23,7 @@ use oncegate_policy::{Delivery, Evidence, Guard, Meaning, SettleTable};
 use self::declared::Declared;
 pub(crate) use self::declared::Hop;
 use self::verdict::{Execution, Opinions, verdict};
-use crate::base::blocking_pool::is_large;
+use crate::base::blocking_pool::{is_large, small_content};
 use crate::base::framing::is_compressed;
 use crate::base::headers;
 use crate::base::outcome::Outcome;
@@ -78,7 +78,8 @@ pub(crate) async fn settle(request: &Buffered, answer: UpstreamAnswer<'_>) -> Di
     let Buffered { context, view, .. } = request;
     let finding = match finding {
         None if context.protocol().inspects_answers() => {
-            let inspector = context.protocol().inspector(head, context.guard().max_answer);
+            let inspector =
+                context.protocol().inspector(&context.gateway, head, context.guard().max_answer);
             Box::pin(inspector.inspect_whole(body, trailers)).await
         }
         finding => finding.unwrap_or(Finding::Nothing),
@@ -108,6 +109,7 @@ pub(crate) fn may_wait(request: &Buffered, answer: UpstreamAnswer<'_>) -> bool {
     let context = &request.context;
     context.guard().settle.plugin.is_some()
         || context.protocol().plugin().is_some()
+        || context.protocol().inspects_answers() && is_compressed(&answer.head.headers)
         || takes_long(request, answer)
 }
 
@@ -116,7 +118,9 @@ fn takes_long(request: &Buffered, answer: UpstreamAnswer<'_>) -> bool {
     let UpstreamAnswer { head, body, .. } = answer;
     let context = &request.context;
     let is_large_answer = body.is_some_and(|body| is_large(body));
-    if may_have_result(head) && (is_large_answer || is_compressed(&head.headers)) {
+    let expands =
+        |body: &Bytes| is_compressed(&head.headers) && small_content(&head.headers, body).is_none();
+    if may_have_result(head) && (is_large_answer || body.is_some_and(expands)) {
         return true;
     }
     let name = context.guard().settle.plugin.as_ref();

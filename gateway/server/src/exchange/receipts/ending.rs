@@ -34,8 +34,8 @@ pub(crate) async fn disposition(
     if is_confirmed(keyed, permit, &answer.head.headers) {
         return Disposition { meaning: Meaning::Store, ..usual };
     }
-    let has_acted =
-        usual.meaning == Meaning::Store && shows_success(&keyed.buffered, answer, usual.finding);
+    let has_acted = usual.meaning == Meaning::Store
+        && permit.renewing(pin!(shows_success(&keyed.buffered, answer, usual.finding))).await;
     if has_acted {
         Box::pin(distrust(keyed, permit)).await;
     }
@@ -78,7 +78,7 @@ pub(crate) async fn stream_cut(keyed: &Keyed, permit: &Dispatched, head: &Parts)
     let answer = UpstreamAnswer::new(head, None, None, None);
     if keyed.plan.receipts.is_some()
         && !is_confirmed(keyed, permit, &head.headers)
-        && shows_success(&keyed.buffered, answer, Finding::Nothing)
+        && shows_success(&keyed.buffered, answer, Finding::Nothing).await
     {
         distrust(keyed, permit).await;
     }

@@ -5,16 +5,14 @@
 
 use std::iter::from_fn;
 
-use bytes::Bytes;
-use oncegate_plugin_host::decompress;
 use oncegate_policy::{OTHER_SAFE_METHODS, SAFE_METHODS};
 use serde_json::Value;
 
-use crate::base::framing::Framing;
 use crate::base::framing::text::Splitter;
+use crate::base::framing::{Framing, is_compressed};
 use crate::exchange::answer::settle::UpstreamAnswer;
 use crate::exchange::execution::stage::Buffered;
-use crate::exchange::request::protocol::Finding;
+use crate::exchange::request::protocol::{Content, Finding};
 
 /// The only redirect that says that the request was processed. Frameworks send the others for a missing slash,
 /// a sign-in or maintenance.
@@ -22,7 +20,7 @@ const SEE_OTHER: u16 = 303;
 /// A larger message is judged by its beginning, because a parsed one takes many times its size.
 const PARSED_BYTES_MAX: usize = 64 << 10;
 
-pub(super) fn shows_success(
+pub(super) async fn shows_success(
     request: &Buffered,
     answer: UpstreamAnswer<'_>,
     finding: Finding,
@@ -42,11 +40,17 @@ pub(super) fn shows_success(
     let Some(body) = answer.body.filter(|body| !body.is_empty()) else {
         return !context.protocol().inspects_answers();
     };
-    let decompressed = decompress(&head.headers, body, context.guard().max_answer);
-    let body = decompressed.map_or_else(|| body.clone(), Bytes::from);
-    let Some(Framing::Text(format)) = Framing::of(&head.headers) else { return is_result(&body) };
+    let content = match is_compressed(&head.headers) {
+        true => {
+            Box::pin(Content::of(&context.gateway, &head.headers, body, context.guard().max_answer))
+                .await
+        }
+        false => None,
+    };
+    let body = content.as_ref().map_or(body, |content| &content.bytes);
+    let Some(Framing::Text(format)) = Framing::of(&head.headers) else { return is_result(body) };
     let mut splitter = Splitter::new(format);
-    splitter.push(&body);
+    splitter.push(body);
     let pieces = from_fn(|| {
         splitter.next_piece().or_else(|| (splitter.pending() > 0).then(|| splitter.take_pending()))
     });

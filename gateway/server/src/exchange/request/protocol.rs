@@ -11,6 +11,7 @@
 //! and needs no setting. Persisted GraphQL documents are older than protocol plugins, and existing plugins
 //! report them by an attribute.
 
+mod content;
 mod graphql;
 mod inspector;
 mod plain;
@@ -29,6 +30,7 @@ use oncegate_core::{Judgement, Proof};
 use oncegate_plugin_host::{Decision, GatewayRefusal};
 use oncegate_policy::{Guard, InFlight, Meaning, OnDisconnect, SettleTable};
 
+pub(crate) use self::content::Content;
 use self::graphql::PersistedDocument;
 pub(crate) use self::graphql::may_have_result;
 pub(crate) use self::inspector::{Finding, Inspector};
@@ -38,6 +40,7 @@ pub(crate) use self::rpc::{Rpc, with_status_on_break};
 use crate::base::framing::envelope::Envelope;
 use crate::base::pass_reason::PassReason;
 use crate::base::problem::Problem;
+use crate::exchange::gateway::Gateway;
 
 /// How long a gRPC call waits for a running execution if its route does not say. A hedging client sends
 /// twins, and cancels all of them if one is refused.
@@ -147,8 +150,13 @@ impl Protocol {
     }
 
     /// An inspector for the body of an answer with this head. `limit` is the largest message.
-    pub(crate) fn inspector<'a>(&'a self, head: &'a Parts, limit: usize) -> Inspector<'a> {
-        Inspector::new(head, self.rpc, self.plugin(), limit)
+    pub(crate) fn inspector<'a>(
+        &'a self,
+        gateway: &'a Gateway,
+        head: &'a Parts,
+        limit: usize,
+    ) -> Inspector<'a> {
+        Inspector::new(gateway, head, self.rpc, self.plugin(), limit)
     }
 
     /// Whether an [`Inspector`] can find anything.

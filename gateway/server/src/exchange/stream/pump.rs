@@ -150,7 +150,8 @@ pub(super) async fn pump(
     is_close_delimited: bool,
     writer: &Writer,
 ) -> Ending {
-    let mut inspector = context.protocol().inspector(head, context.guard().max_answer);
+    let mut inspector =
+        context.protocol().inspector(&context.gateway, head, context.guard().max_answer);
     let mut limits = Limits { context, unattended: None, end_deadline: None, idle_since: None };
     let mut timer = pin!(sleep_until(Instant::now() + context.guard().stream.idle_timeout));
     let (mut trailers, mut _held_back) = (None, None);

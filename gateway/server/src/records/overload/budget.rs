@@ -27,8 +27,9 @@ impl Budget {
         Charge { bytes: 0, budget: Arc::clone(self) }
     }
 
-    pub(super) fn is_exceeded(&self) -> bool {
-        self.taken.load(Ordering::Relaxed) > self.limit
+    /// The bytes above the limit.
+    pub(super) fn excess(&self) -> usize {
+        self.taken.load(Ordering::Relaxed).saturating_sub(self.limit)
     }
 
     pub(super) fn has_waiter(&self) -> bool {
@@ -85,9 +86,10 @@ impl Charge {
         self.raise_if(bytes, |_, after| after <= limit)
     }
 
-    /// Raises the charge to any size, if the budget is unused.
-    pub(super) fn try_set_alone(&mut self, bytes: usize) -> bool {
-        self.raise_if(bytes, |before, _| before == 0)
+    /// Raises the charge as if `ignored` bytes were free. If the budget is then unused, any size fits.
+    pub(super) fn try_set_ignoring(&mut self, bytes: usize, ignored: usize) -> bool {
+        let limit = self.budget.limit + ignored;
+        self.raise_if(bytes, |before, after| before <= ignored || after <= limit)
     }
 
     /// Raises the charge, unless that fills more than three quarters of the budget. Streams last long, and

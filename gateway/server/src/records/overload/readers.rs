@@ -17,6 +17,9 @@ const UNCOUNTED_BYTES_MAX: usize = 256 << 10;
 /// A semaphore hands out at most 2^32 permits at once.
 const SHARE_BYTES_MAX: usize = 1 << 30;
 
+/// Memory of a share. Dropping it gives that back.
+pub(crate) type Room<'a> = (Charge, SemaphorePermit<'a>);
+
 #[derive(Debug)]
 pub(crate) struct Readers {
     /// `None` without `overload.memory`.
@@ -35,13 +38,20 @@ impl Readers {
     /// Waits for the memory to parse this much content. Hold the result until what was built is freed.
     ///
     /// A body that needs more than the share is parsed alone. The wait is only for running computations.
-    pub(crate) async fn room(
-        &self,
-        content: impl FnOnce() -> usize,
-    ) -> Option<(Charge, SemaphorePermit<'_>)> {
-        let mut charge = self.budget.as_ref()?.charge();
+    pub(crate) async fn room(&self, content: impl FnOnce() -> usize) -> Option<Room<'_>> {
+        self.budget.as_ref()?;
         let content = Some(content()).filter(|bytes| *bytes > UNCOUNTED_BYTES_MAX)?;
-        let bytes = content.saturating_mul(BYTES_PER_BYTE).min(self.share);
+        self.take(content.saturating_mul(BYTES_PER_BYTE)).await
+    }
+
+    /// How much of the share is in use.
+    pub(super) fn taken(&self) -> usize {
+        self.share - self.free.available_permits()
+    }
+
+    /// Waits for this much memory, or for the whole share if that is less.
+    pub(crate) async fn take(&self, bytes: usize) -> Option<Room<'_>> {
+        let (mut charge, bytes) = (self.budget.as_ref()?.charge(), bytes.min(self.share));
         let permit = self.free.acquire_many(bytes as u32).await.ok()?;
         charge.set(bytes);
         Some((charge, permit))
@@ -64,7 +74,7 @@ mod tests {
         let budget = Budget::new(40 << 20);
         let readers = Readers::new(Some(Arc::clone(&budget)), 10 << 20);
         let huge = readers.room(|| 64 << 20).await.expect("any size fits alone");
-        assert!(!budget.is_exceeded() && !budget.charge().try_set(31 << 20));
+        assert!(budget.excess() == 0 && !budget.charge().try_set(31 << 20));
         assert!(readers.room(|| 1 << 20).now_or_never().is_none());
         assert!(readers.room(|| UNCOUNTED_BYTES_MAX).now_or_never().is_some());
         drop(huge);

@@ -10,11 +10,15 @@ use serde::Serialize;
 use super::Capture;
 use super::placeholders::Placeholders;
 use super::redact::Redactor;
+use crate::base::framing::is_compressed;
+use crate::records::overload::{Charge, Overload};
 
 /// Writes the lines of one recording.
 pub(crate) struct LineWriter {
     bodies: bool,
     placeholders: Placeholders,
+    /// For the placeholders.
+    charge: Option<Charge>,
 }
 
 #[derive(Serialize)]
@@ -49,15 +53,30 @@ struct RecordedAnswer {
 }
 
 impl LineWriter {
-    pub(crate) fn new(bodies: bool) -> Self {
-        Self { bodies, placeholders: Placeholders::new() }
+    pub(crate) fn new(overload: &Overload, bodies: bool) -> Self {
+        Self {
+            bodies,
+            placeholders: Placeholders::new(overload.recording_bytes),
+            charge: overload.optional_charge(),
+        }
     }
 
-    /// One request as JSON, with a newline.
-    pub(crate) fn line(&mut self, capture: &Capture) -> Bytes {
-        let Capture { generation, route, request, .. } = capture;
-        let limit = route.guard.as_ref().map_or(0, |guard| guard.max_body.max(guard.max_answer));
+    /// One request as JSON, with a newline. Large bodies wait for the memory to parse them.
+    pub(crate) async fn line(&mut self, overload: &Overload, capture: &Capture) -> Bytes {
+        let limit =
+            capture.route.guard.as_ref().map_or(0, |guard| guard.max_body.max(guard.max_answer));
         let bodies = self.bodies.then_some(limit);
+        let content = || bodies.map_or(0, |limit| content_bytes(capture, limit));
+        let _room = overload.request_readers.room(content).await;
+        let line = self.write(capture, bodies);
+        if let Some(charge) = &mut self.charge {
+            charge.set(self.placeholders.bytes());
+        }
+        line
+    }
+
+    fn write(&mut self, capture: &Capture, bodies: Option<usize>) -> Bytes {
+        let Capture { generation, route, request, .. } = capture;
         let mut redactor =
             Redactor::of(generation, route, capture.key.get(), &mut self.placeholders);
         let (path, path_params) = redactor.path(&request.path, &request.path_params);
@@ -89,6 +108,13 @@ impl LineWriter {
         text.push(b'\n');
         text.into()
     }
+}
+
+/// The most content that the bodies can have, if decompression stops at `limit`.
+fn content_bytes(capture: &Capture, limit: usize) -> usize {
+    let answers = [&capture.answer, &capture.probe].into_iter().filter_map(|answer| answer.get());
+    let heads = answers.map(|answer| &answer.headers).chain([&capture.request.headers]);
+    capture.bytes() + limit * heads.filter(|headers| is_compressed(headers)).count()
 }
 
 /// Redacts headers and body. `bodies` is the limit for decompression; `None` omits the body.

@@ -1,12 +1,17 @@
 //! Placeholders for secrets. Equal values get the same placeholder, and different values different
 //! ones. It has the format of its value, so that a plugin which checks the format accepts it.
+//!
+//! A placeholder is computed from its value, so only digests are remembered. When those fill their memory, equal
+//! values still get the same placeholder, but two short new values may share one.
 
 use std::collections::{HashMap, HashSet};
 
 use sha2::{Digest, Sha256};
 
 /// Attempts to find an unused placeholder. After them, as for a single digit, it is made longer.
-const TRIES: u8 = 64;
+const TRIES: u32 = 64;
+/// What one value takes in both tables, just after they have grown.
+const BYTES_PER_VALUE: usize = 64;
 
 /// Omits letters that some encodings lack.
 const LETTERS: &[u8] = b"abcdefghjkmnpqrstvwxyz";
@@ -16,13 +21,27 @@ const HEX_LETTERS: &[u8] = b"abcdef";
 pub(super) struct Placeholders {
     secret: [u8; 32],
     /// By the digest of the value.
-    given: HashMap<[u8; 32], String>,
-    taken: HashSet<String>,
+    given: HashMap<u64, Choice>,
+    /// The digests of their placeholders.
+    taken: HashSet<u64>,
+    bytes_max: usize,
+}
+
+/// Which of a value's candidates is its placeholder.
+#[derive(Clone, Copy)]
+struct Choice {
+    attempt: u32,
+    with_letters: bool,
 }
 
 impl Placeholders {
-    pub(super) fn new() -> Self {
-        Self { secret: rand::random(), given: HashMap::new(), taken: HashSet::new() }
+    pub(super) fn new(bytes_max: usize) -> Self {
+        Self { secret: rand::random(), given: HashMap::new(), taken: HashSet::new(), bytes_max }
+    }
+
+    /// The memory of what is remembered.
+    pub(super) fn bytes(&self) -> usize {
+        self.given.len() * BYTES_PER_VALUE
     }
 
     pub(super) fn of(&mut self, value: &str) -> String {
@@ -38,32 +57,41 @@ impl Placeholders {
         if value.is_empty() {
             return String::new();
         }
-        let digest = self.digest(value, u64::MAX);
-        if let Some(given) = self.given.get(&digest) {
-            return given.clone();
+        let digest = self.short_digest(value);
+        if let Some(choice) = self.given.get(&digest) {
+            return self.candidate(value, *choice);
         }
-        let mut placeholder = String::new();
-        for attempt in 0..TRIES {
-            placeholder = with_same_format(value, with_letters, self.random_bytes(value, attempt));
-            if placeholder != value && !self.taken.contains(&placeholder) {
-                break;
+        let mut choice = Choice { attempt: 0, with_letters };
+        loop {
+            let placeholder = self.candidate(value, choice);
+            let own = self.short_digest(&placeholder);
+            if placeholder != value && !self.taken.contains(&own) {
+                if self.bytes() < self.bytes_max {
+                    self.taken.insert(own);
+                    self.given.insert(digest, choice);
+                }
+                return placeholder;
             }
+            choice.attempt += 1;
         }
-        while placeholder == value || self.taken.contains(&placeholder) {
-            // Prepend to a leading digit, so that a number stays valid.
-            let at = if placeholder.starts_with(|c: char| c.is_ascii_digit()) {
-                0
-            } else {
-                placeholder.len()
-            };
-            placeholder.insert(at, '1');
-        }
-        self.taken.insert(placeholder.clone());
-        self.given.insert(digest, placeholder.clone());
-        placeholder
     }
 
-    fn random_bytes<'a>(&'a self, value: &'a str, attempt: u8) -> impl Iterator<Item = u8> + 'a {
+    fn candidate(&self, value: &str, Choice { attempt, with_letters }: Choice) -> String {
+        let random = attempt.min(TRIES - 1);
+        let text = with_same_format(value, with_letters, self.random_bytes(value, random));
+        let padding = "1".repeat((attempt - random) as usize);
+        // Prepend to a leading digit, so that a number stays valid.
+        match text.starts_with(|c: char| c.is_ascii_digit()) {
+            true => padding + text.as_str(),
+            false => text + padding.as_str(),
+        }
+    }
+
+    fn short_digest(&self, text: &str) -> u64 {
+        u64::from_le_bytes(self.digest(text, u64::MAX).as_chunks().0[0])
+    }
+
+    fn random_bytes<'a>(&'a self, value: &'a str, attempt: u32) -> impl Iterator<Item = u8> + 'a {
         let block = move |n: u64| self.digest(value, (n << 8) | u64::from(attempt));
         (0..).flat_map(block)
     }
@@ -127,7 +155,7 @@ mod tests {
 
     #[test]
     fn equal_values_stay_equal_and_different_ones_different() {
-        let mut placeholders = Placeholders::new();
+        let mut placeholders = Placeholders::new(usize::MAX);
         let values: Vec<String> = (0..300).map(|n| n.to_string()).collect();
         let placeholder: Vec<String> = values.iter().map(|value| placeholders.of(value)).collect();
         let again: Vec<String> = values.iter().map(|value| placeholders.of(value)).collect();
@@ -138,7 +166,7 @@ mod tests {
 
     #[test]
     fn a_placeholder_has_the_format_of_its_value() {
-        let mut placeholders = Placeholders::new();
+        let mut placeholders = Placeholders::new(usize::MAX);
         let id = placeholders.of("8e03978e-40d5-43dd-bc93-6894a57f9324");
         assert!(id.len() == 36 && &id[14..15] == "4" && &id[19..20] == "b", "{id}");
         assert!(id.chars().all(|c| c == '-' || matches!(c, '0'..='9' | 'a'..='f')), "{id}");
@@ -153,5 +181,16 @@ mod tests {
         }
         assert_eq!(placeholders.of(""), "");
         assert_eq!(placeholders.of("é").chars().count(), 1);
+    }
+
+    #[test]
+    fn values_beyond_the_memory_are_still_replaced_and_stay_equal() {
+        let mut placeholders = Placeholders::new(10 * BYTES_PER_VALUE);
+        let values: Vec<String> = (0..300).map(|n| n.to_string()).collect();
+        let first: Vec<String> = values.iter().map(|value| placeholders.of(value)).collect();
+        for (value, first) in values.iter().zip(&first) {
+            assert!(first != value && *first == placeholders.of(value));
+        }
+        assert_eq!((placeholders.given.len(), placeholders.taken.len()), (10, 10));
     }
 }

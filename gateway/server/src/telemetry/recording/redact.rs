@@ -249,7 +249,7 @@ mod tests {
             names: HashSet::from(["email".to_owned()]),
             pointers: vec![&pointer],
             key: Some("k-17"),
-            placeholders: &mut Placeholders::new(),
+            placeholders: &mut Placeholders::new(usize::MAX),
         });
     }
 

@@ -8,13 +8,15 @@ use http::HeaderMap;
 use http::response::Parts;
 use oncegate_policy::Meaning;
 
+use super::content::Content;
 use super::graphql;
-use super::plain::decompressed;
+use super::plain::{CONTENT_MAX, describe_content};
 use super::plugin::ProtocolPlugin;
 use super::rpc::{Rpc, RpcEnding};
 use crate::base::framing::envelope::EnvelopeScanner;
 use crate::base::framing::text::Splitter;
 use crate::base::framing::{Framing, is_compressed};
+use crate::exchange::gateway::Gateway;
 
 /// What the protocol says about an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +48,7 @@ impl Finding {
 
 /// Inspects the body of one answer.
 pub(crate) struct Inspector<'a> {
+    gateway: &'a Gateway,
     head: &'a Parts,
     rpc: Option<Rpc>,
     plugin: Option<&'a ProtocolPlugin>,
@@ -98,6 +101,7 @@ impl Meanings {
 
 impl<'a> Inspector<'a> {
     pub(super) fn new(
+        gateway: &'a Gateway,
         head: &'a Parts,
         rpc: Option<Rpc>,
         plugin: Option<&'a ProtocolPlugin>,
@@ -114,7 +118,7 @@ impl<'a> Inspector<'a> {
             }
             Some(_) | None => Mode::Whole,
         };
-        Self { head, rpc, plugin, limit, mode, held: BytesMut::new() }
+        Self { gateway, head, rpc, plugin, limit, mode, held: BytesMut::new() }
     }
 
     /// Takes the next chunk of the body, and returns what the client may have now.
@@ -195,7 +199,7 @@ impl<'a> Inspector<'a> {
         body: Option<&Bytes>,
         trailers: Option<&HeaderMap>,
     ) -> Finding {
-        let Self { head, rpc, plugin, limit, mode, .. } = self;
+        let Self { gateway, head, rpc, plugin, limit, mode, .. } = self;
         match mode {
             Mode::Malformed => Finding::Malformed,
             Mode::Envelopes(scanner) => RpcEnding::of_envelopes(head, &scanner, trailers)
@@ -209,13 +213,22 @@ impl<'a> Inspector<'a> {
                 }
                 meanings.finding()
             }
-            Mode::Whole if rpc.is_none() && plugin.is_none() => Finding::Nothing,
+            Mode::Whole if plugin.is_none() && !has_status_in_body(rpc, head) => Finding::Nothing,
             Mode::Whole if is_compressed(&head.headers) => {
+                let content = match body {
+                    Some(body) => {
+                        Box::pin(Content::of(gateway, &head.headers, body, CONTENT_MAX)).await
+                    }
+                    None => None,
+                };
                 let mut head = head.clone();
-                let body = body.and_then(|body| decompressed(&mut head.headers, body));
+                if content.is_some() {
+                    describe_content(&mut head.headers);
+                }
                 head.headers.remove(http::header::CONTENT_ENCODING);
-                let inspector = Inspector::new(&head, rpc, plugin, limit);
-                Box::pin(inspector.inspect_whole(body.as_ref(), trailers)).await
+                let body = content.as_ref().map(|content| &content.bytes);
+                let inspector = Inspector::new(gateway, &head, rpc, plugin, limit);
+                Box::pin(inspector.inspect_whole(body, trailers)).await
             }
             Mode::Whole => inspect_message(head, rpc, plugin, body).await,
         }
@@ -233,6 +246,17 @@ impl<'a> Inspector<'a> {
         self.push(body.clone()).await;
         self.take_tail().await;
         self.finding(Some(body), trailers).await
+    }
+}
+
+/// Whether the body may say how a call of gRPC or Connect has ended.
+fn has_status_in_body(rpc: Option<Rpc>, head: &Parts) -> bool {
+    match rpc {
+        None => false,
+        Some(Rpc::UnaryConnect) => {
+            !head.status.is_success() || Framing::of(&head.headers).is_some()
+        }
+        Some(Rpc::Enveloped(_)) => true,
     }
 }
 

@@ -6,20 +6,25 @@ use axum::body::Body;
 use bytes::Bytes;
 use http::{HeaderMap, Response, header};
 
-pub(super) use self::decompress::decompressed;
+pub(super) use self::decompress::{CONTENT_MAX, decompressed, describe_content};
 use crate::base::cors_cache::remove_foreign_grants;
 use crate::base::framing::text::{TextFormat, offset_after};
 use crate::base::framing::{Framing, is_compressed};
+use crate::records::overload::Overload;
 
 /// Adapts a stored answer to the headers of the retry that receives it.
 ///
 /// The upstream chose the CORS headers and the `Content-Encoding` for the first client. The retry may
 /// come from another origin, accept other encodings, or have a part of the events already.
-pub(crate) fn replay(retry: &HeaderMap, stored: Response<Bytes>) -> Response<Body> {
+pub(crate) fn replay(
+    overload: &Overload,
+    retry: &HeaderMap,
+    stored: Response<Bytes>,
+) -> Response<Body> {
     let (mut head, mut body) = stored.into_parts();
     remove_foreign_grants(&mut head.headers, retry.get(header::ORIGIN));
     if let Some(id) = last_event_id(retry, &head.headers)
-        && let Some(events) = decompressed(&mut head.headers, &body)
+        && let Some(events) = decompressed(overload, &mut head.headers, &body)
     {
         body = events.slice(offset_after(&events, id)..);
     }

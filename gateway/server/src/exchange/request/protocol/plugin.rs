@@ -197,10 +197,7 @@ impl ProtocolPlugin {
             let collected = Limited::new(body, MESSAGE_MAX).collect().await.or(Err(too_large))?;
             trailers = collected.trailers().cloned();
             whole = collected.to_bytes();
-            if is_compressed(&head.headers) {
-                let content = decompressed(&mut head.headers, &whole);
-                whole = content.map_or(whole, |content| overload.fresh(content));
-            }
+            whole = decompressed(overload, &mut head.headers, &whole).unwrap_or(whole);
             body = Body::from(whole.clone());
         }
         let is_text = matches!(framing, Some(Framing::Text(_)));

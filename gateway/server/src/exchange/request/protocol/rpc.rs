@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 use crate::base::framing::envelope::{END_FRAME_MAX, EndFrame, Envelope, EnvelopeScanner};
 use crate::base::framing::{Break, Framing};
 use crate::base::headers;
+use crate::base::json_text::JsonText;
 use crate::base::outcome::Outcome;
 use crate::base::problem::{Problem, Retry};
 
@@ -188,8 +189,9 @@ impl RpcEnding {
         let metadata = match (scanner.end_frame(), scanner.envelope) {
             _ if !scanner.is_between_envelopes() => return None,
             (Some(end), Envelope::Connect) => {
-                let end: Value = serde_json::from_slice(&content_of(end, head)?).ok()?;
-                let error = end.as_object()?.get("error").filter(|error| !error.is_null());
+                let content = content_of(end, head)?;
+                let end = JsonText::parse(&content).filter(|end| end.is_object())?;
+                let error = end.member("error").filter(|error| !error.is_null());
                 let status = error.map_or(Some(RpcStatus::OK), connect_status)?;
                 return Some(Self { status, evidence: evidence(head, false), has_messages });
             }
@@ -210,10 +212,10 @@ impl RpcEnding {
     /// The ending of a unary Connect call that failed. `None` if the body is not Connect's error.
     pub(super) fn of_unary_connect(head: &Parts, body: &[u8]) -> Option<Self> {
         let is_small_error = head.status.as_u16() >= 400 && body.len() <= END_FRAME_MAX;
-        let error = is_small_error.then(|| serde_json::from_slice(body).ok())??;
+        let error = is_small_error.then(|| JsonText::parse(body))??;
         // The HTTP status says the same, so the rules for a 503 are those of HTTP.
         let evidence = Evidence { may_be_timeout: false, ..evidence(head, false) };
-        let status = connect_status(&error).filter(|status| *status != RpcStatus::OK)?;
+        let status = connect_status(error).filter(|status| *status != RpcStatus::OK)?;
         Some(Self { status, evidence, has_messages: false })
     }
 
@@ -238,8 +240,8 @@ fn evidence(head: &Parts, has_pushback: bool) -> Evidence {
     Evidence { asks_for_retry, may_be_timeout: true, ..Evidence::default() }
 }
 
-fn connect_status(error: &Value) -> Option<RpcStatus> {
-    RpcStatus::named(error.get("code")?.as_str()?)
+fn connect_status(error: JsonText<'_>) -> Option<RpcStatus> {
+    RpcStatus::named(&error.member("code")?.string()?)
 }
 
 fn content_of(end: &EndFrame, head: &Parts) -> Option<Vec<u8>> {

@@ -14,12 +14,13 @@ use oncegate_plugin_host::{decompress, decompress_stream};
 
 use crate::base::framing::is_compressed;
 use crate::base::headers::add_to_list;
+use crate::records::overload::Overload;
 
 /// The size of a decompressed chunk.
 const PIECE_BYTES: usize = 32 << 10;
 
 /// The largest content that is decompressed at once.
-const CONTENT_MAX: usize = 16 << 20;
+pub(crate) const CONTENT_MAX: usize = 16 << 20;
 
 /// Headers that describe the compressed bytes only.
 const COMPRESSED_ONLY: [&str; 5] =
@@ -43,18 +44,23 @@ pub(super) fn readable(request: &HeaderMap, headers: &mut HeaderMap, body: Bytes
     unpacked
 }
 
-/// The whole content of a body, for a reader in the gateway. Adjusts `headers` to match. `None` if it
+/// The whole content of a replay, charged to the budget. Adjusts `headers` to match. `None` if it
 /// cannot be decompressed within [`CONTENT_MAX`].
-pub(crate) fn decompressed(headers: &mut HeaderMap, body: &Bytes) -> Option<Bytes> {
+pub(crate) fn decompressed(
+    overload: &Overload,
+    headers: &mut HeaderMap,
+    body: &Bytes,
+) -> Option<Bytes> {
     if !is_compressed(headers) {
         return Some(body.clone());
     }
     let content = decompress(headers, body, CONTENT_MAX)?;
     describe_content(headers);
-    Some(content.into())
+    Some(overload.fresh(content.into()))
 }
 
-fn describe_content(headers: &mut HeaderMap) {
+/// Adjusts the headers of a compressed body to its content.
+pub(crate) fn describe_content(headers: &mut HeaderMap) {
     headers.remove(header::CONTENT_ENCODING);
     remove_all(headers, |name: &HeaderName| COMPRESSED_ONLY.contains(&name.as_str()));
     weaken_tag(headers);
