@@ -101,9 +101,11 @@ canary: setup-test build
 	@$(BUILT)/harness canary
 
 # Compares costs at the usual size and at ten times that: all rows, or make growth ROWS="E92 E96". Last line:
-# `growth: N passed of N`.
+# `growth: N passed of N`. It builds an optimised gateway, unless ONCEGATE_BIN names one: a debug build takes minutes
+# for one large body.
 growth: setup-test build
-	@$(BUILT)/harness growth $(ROWS)
+	$(if $(ONCEGATE_BIN),,$(CARGO) build --release --locked --package oncegate)
+	@ONCEGATE_BIN="$(or $(ONCEGATE_BIN),$(abspath $(RELEASED))/oncegate)" $(BUILT)/harness growth $(ROWS)
 
 # An operator's bad day with the runbook's commands, on one Redis, a cluster and PostgreSQL. A part:
 # make drill DRILL="small cluster". Last line: `drill: N unknown, N settled, 0 twice, 0 lost`.

@@ -21,6 +21,8 @@ pub const NUMBERS: Shape = json("small numbers", [b"[", b"0,", b"0]"]);
 pub const OBJECTS: Shape = json("small objects", [b"[", br#"{"a":0},"#, b"0]"]);
 /// `{"":0,"":0,…}`.
 pub const ONE_NAME: Shape = json("one name repeated", [b"{", br#""":0,"#, br#""":1}"#]);
+/// `{"9":0,"8":0,…}`.
+pub const WIDE_OBJECT: Shape = json("a wide object", [b"{", br##""#":0,"##, br#""":0}"#]);
 /// `[NaN,…]`, whose canonical text has a digest for each item.
 pub const NOT_FINITE: Shape = json("NaN", [b"[", b"NaN,", b"0]"]);
 /// `a=&a=&…`.
@@ -36,7 +38,7 @@ pub const JSON: &[Shape] = &[
     ONE_NAME,
     NOT_FINITE,
     json("numbers that grow", [b"[", b"1e20,", b"0]"]),
-    json("a wide object", [b"{", br##""#":0,"##, br#""":0}"#]),
+    WIDE_OBJECT,
     json("repeated members", [b"[", br#"{"":0,"":1},"#, b"0]"]),
     json("cut names", [b"[", br#"{"\ud83d":0},"#, b"0]"]),
     Shape { depth: 60, ..json("deep objects", [br#"{"b":["#, b"0,", br#"0],"a":0},"#]) },

@@ -15,10 +15,11 @@ use oncegate_test_support::shapes::Shape;
 use tokio::task::JoinSet;
 
 pub use self::rows::{ROWS, Row, Way};
-use self::site::{LIMIT_MIB, Site};
+use self::site::{LIMIT_MIB, SMALL_BYTES, Site};
 
 const AT_ONCE: usize = 20;
-const SMALL_BYTES: usize = 2_000;
+/// The peak memory above idle for one body, as a multiple of its content.
+const MULTIPLE_MAX: f64 = 8.0;
 /// The pause between small requests.
 const SMALL_EVERY: Duration = Duration::from_millis(100);
 /// Far less than a debug build needs for a large body.
@@ -30,7 +31,12 @@ pub async fn run(row: &Row, shape: &Shape) -> Result<String> {
     let (small, large) = (row.body(shape, SMALL_BYTES)?, row.body(shape, site.max_body)?);
     let usual = site.send(&small).await?;
     ensure!(usual < 500, "a small request got {usual}");
+    // Forgets the peak of the start, when plugins were compiled.
+    std::fs::write(format!("/proc/{}/clear_refs", site.gateway.process()), "5")?;
+    let idle = site.gateway.memory_bytes();
     let alone = site.send(&large).await?;
+    let multiple =
+        site.gateway.memory_peak_bytes().saturating_sub(idle) as f64 / site.max_body as f64;
     ensure!(
         alone == usual || Some(alone) == row.refusal,
         "a large request got {alone}, and a small one {usual}"
@@ -41,12 +47,7 @@ pub async fn run(row: &Row, shape: &Shape) -> Result<String> {
         loop {
             let began = Instant::now();
             let status = site.send(&small).await?;
-            // No operation starts while answers wait for memory.
-            let is_held_back = row.way == Way::Answer && status == 503;
-            ensure!(
-                status == usual || is_held_back,
-                "beside large requests, a small one got {status}"
-            );
+            ensure!(status == usual, "beside large requests, a small one got {status}");
             (answered, slowest) = (answered + 1, slowest.max(began.elapsed()));
             tokio::time::sleep(SMALL_EVERY).await;
         }
@@ -63,12 +64,13 @@ pub async fn run(row: &Row, shape: &Shape) -> Result<String> {
     let served = statuses.iter().filter(|status| **status == alone).count();
     let peak_mib = site.gateway.memory_peak_bytes() >> 20;
     let seen = format!(
-        "{} MiB: peak {peak_mib} of {LIMIT_MIB} MiB{}, {served} of {AT_ONCE} got {alone}, \
+        "{} MiB: alone {multiple:.1} times that, peak {peak_mib} of {LIMIT_MIB} MiB{}, {served} of {AT_ONCE} got {alone}, \
          {answered} small ones within {slowest:.0?}",
         site.max_body >> 20,
         if site.is_enforced { " (enforced)" } else { "" },
     );
     ensure!(statuses.iter().all(|status| [alone, 503].contains(status)), "{seen}: {statuses:?}");
     ensure!(peak_mib < LIMIT_MIB && served > 0 && slowest < SMALL_LATENCY_MAX, "{seen}");
+    ensure!(multiple <= MULTIPLE_MAX, "{seen}");
     Ok(seen)
 }

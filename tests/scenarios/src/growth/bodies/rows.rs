@@ -6,6 +6,7 @@ use anyhow::{Result, ensure};
 use bytes::Bytes;
 use oncegate_test_support::shapes::{
     BATCH, FIELDS, FORMS, JSON, MUTATION, NOT_FINITE, NUMBERS, OBJECTS, ONE_NAME, PROTOBUF, Shape,
+    WIDE_OBJECT,
 };
 
 /// The flag and the length of a gRPC message.
@@ -38,6 +39,14 @@ pub enum Way {
     Gzip,
     /// As the upstream's refusal, which the gateway searches for a result.
     Answer,
+    /// The same, compressed.
+    GzipAnswer,
+}
+
+impl Way {
+    pub(super) fn is_answer(self) -> bool {
+        matches!(self, Self::Answer | Self::GzipAnswer)
+    }
 }
 
 /// The JSON shapes that cost the most memory in the writer and in the index.
@@ -70,6 +79,9 @@ pub const ROWS: &[Row] = &[
     Row { frame: EVENT, has_caller: false, ..row("E127", "eventbridge", "/eventbridge", WORST) },
     Row { frame: EVENT, has_caller: false, ..row("E128", "webhook-by-id", "/webhooks", WORST) },
     Row { way: Way::Answer, ..row("E129", "openai", "/v1/chat/completions", &[OBJECTS]) },
+    Row { frame: TOOL_CALL, way: Way::Answer, ..row("E130", "mcp", "/mcp", &[ONE_NAME, NUMBERS]) },
+    Row { frame: TOOL_CALL, way: Way::GzipAnswer, ..row("E131", "mcp", "/mcp", &[ONE_NAME]) },
+    Row { has_caller: false, ..row("E132", "webhook-by-id", "/webhooks", &[WIDE_OBJECT]) },
 ];
 
 impl Row {
@@ -77,7 +89,7 @@ impl Row {
         self.recipe == "grpc"
     }
 
-    /// The body of a request that brings the gateway almost this much content. For an answer, it is that size.
+    /// The body of a request that brings the gateway almost this much content. For an answer, it names that size.
     pub(super) fn body(&self, shape: &Shape, bytes: usize) -> Result<Bytes> {
         let (before, after) = self.frame.split_once('*').unwrap_or_default();
         let value = shape.body(bytes - self.frame.len() - PREFIX_BYTES);
@@ -85,7 +97,7 @@ impl Row {
         let sent = match self.way {
             Way::Plain => content,
             Way::Gzip => gzip(&content)?,
-            Way::Answer => bytes.to_string().into_bytes(),
+            Way::Answer | Way::GzipAnswer => format!("{before}{bytes}{after}").into_bytes(),
         };
         if !self.is_grpc() {
             return Ok(sent.into());
@@ -105,7 +117,7 @@ const fn row(
     Row { id, recipe, shapes, way: Way::Plain, has_caller: true, refusal: None, path, frame: "*" }
 }
 
-fn gzip(content: &[u8]) -> Result<Vec<u8>> {
+pub(super) fn gzip(content: &[u8]) -> Result<Vec<u8>> {
     let file = tempfile::NamedTempFile::new()?;
     std::fs::write(&file, content)?;
     let output = Command::new("gzip").arg("-c").arg(file.path()).output()?;

@@ -15,10 +15,11 @@ use tempfile::TempDir;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 
-use super::rows::{Row, Way};
+use super::rows::{Row, Way, gzip};
 use crate::misconfigure::api::{Api, WRITE};
 
 pub(super) const LIMIT_MIB: u64 = 512;
+pub(super) const SMALL_BYTES: usize = 2_000;
 /// Under that limit, `overload.body_memory` admits no larger body, whatever the route allows.
 const BODY_MIB_MAX: usize = 58;
 /// A debug build may parse twenty bodies before this one.
@@ -51,10 +52,10 @@ pub(super) struct Site {
 impl Site {
     pub(super) async fn start(row: &Row, shape: &Shape) -> Result<Self> {
         let (api, refusing, folder) =
-            (Api::start().await?, refusing(*shape).await, tempfile::tempdir()?);
-        let (upstream, limit) = match row.way {
-            Way::Plain | Way::Gzip => (api.address, "\nmax_body = \""),
-            Way::Answer => (refusing.address(), "\nmax_answer = \""),
+            (Api::start().await?, Upstream::start().await, tempfile::tempdir()?);
+        let (upstream, limit) = match row.way.is_answer() {
+            false => (api.address, "\nmax_body = \""),
+            true => (refusing.address(), "\nmax_answer = \""),
         };
         let mut init = Command::new(binary());
         init.current_dir(&folder).args([
@@ -73,6 +74,10 @@ impl Site {
         let policy = fs::read_to_string(&file)?;
         let mib = policy.split_once(limit).and_then(|(_, rest)| rest.split_once("MiB"));
         let mib: usize = mib.context("the recipe has no limit in MiB")?.0.parse()?;
+        let max_body = mib.min(BODY_MIB_MAX) << 20;
+        if row.way.is_answer() {
+            refuse_with(&refusing, row, shape, max_body)?;
+        }
 
         let confined = confined(folder.path());
         let launch = Launch::on_url("", "")
@@ -92,7 +97,7 @@ impl Site {
         }
         Ok(Self {
             gateway: launch.start().await,
-            max_body: mib.min(BODY_MIB_MAX) << 20,
+            max_body,
             is_enforced: confined.is_some(),
             head,
             is_grpc: row.is_grpc(),
@@ -134,14 +139,18 @@ impl Site {
     }
 }
 
-/// An upstream that answers 403 with the shape, at the size that the request names.
-async fn refusing(shape: Shape) -> Upstream {
-    let upstream = Upstream::start().await;
+/// Lets the upstream answer 403 with the shape, at the size that the request names.
+fn refuse_with(upstream: &Upstream, row: &Row, shape: &Shape, large_bytes: usize) -> Result<()> {
+    let (is_compressed, media_type) = (row.way == Way::GzipAnswer, shape.media_type);
+    let body = |bytes| if is_compressed { gzip(&shape.body(bytes)) } else { Ok(shape.body(bytes)) };
+    let (small, large) = (body(SMALL_BYTES)?, body(large_bytes)?);
+    let large_request = row.body(shape, large_bytes)?;
     upstream.always(move |call| {
-        let bytes = String::from_utf8_lossy(&call.body).parse().expect("a size");
-        Reply::status(403).header("Content-Type", shape.media_type).body(shape.body(bytes))
+        let body = if call.body[..] == large_request[..] { &large } else { &small };
+        let reply = Reply::status(403).header("Content-Type", media_type).body(body);
+        if is_compressed { reply.header("Content-Encoding", "gzip") } else { reply }
     });
-    upstream
+    Ok(())
 }
 
 /// A program that runs the gateway in a control group with its limit, if the user's systemd can do that.
