@@ -217,27 +217,4 @@ fn fields(debug: &str) -> Vec<(&str, &str)> {
 }
 
 #[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-
-    #[derive(Debug)]
-    #[allow(dead_code)]
-    struct Example {
-        text: String,
-        nested: Option<(u8, BTreeMap<String, u8>)>,
-        last: bool,
-    }
-
-    proptest! {
-        #[test]
-        fn fuzz_no_text_hides_a_setting_or_is_shown(text in r#"[a-c,:"\\{}()\[\] ]{0,12}"#) {
-            let nested = Some((1, BTreeMap::from([(text.clone(), 2), ("z".to_owned(), 3)])));
-            let part = Part::of(&Example { text, nested, last: true }, &[]);
-            prop_assert_eq!(part.settings.keys().collect::<Vec<_>>(), ["last", "nested", "text"]);
-            prop_assert_eq!(&part.settings["last"], "true");
-            prop_assert!(part.settings["text"].starts_with('#') && part.settings["text"].len() == 5);
-        }
-    }
-}
+mod tests;
