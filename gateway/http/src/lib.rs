@@ -8,8 +8,11 @@ mod forwarded;
 pub mod headers;
 pub mod hops;
 mod interim;
+#[doc(hidden)]
+pub mod internal;
 pub mod listener;
 mod peer;
+mod released;
 mod responder;
 pub mod upstream;
 

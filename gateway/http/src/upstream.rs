@@ -37,9 +37,9 @@ use axum::body::Body;
 use bytes::Bytes;
 use http::Response;
 use http::request::Parts;
-use oncegate_policy::internal::{UpstreamOptions, upstream_options};
+use oncegate_policy::internal::{PolicySet, UpstreamOptions, upstream_options};
 use oncegate_policy::settle::Proof;
-use oncegate_policy::{Balance, PolicySet, Upstream};
+use oncegate_policy::{Balance, Upstream};
 use parking_lot::{Mutex, RwLock};
 
 use self::connect::ConnectError;
@@ -88,7 +88,7 @@ impl UpstreamClient {
 
     /// Switches to a new policy. Unchanged upstreams keep their connections. Removed upstreams lose
     /// them when their last request ends.
-    pub fn adopt(&self, policy: &PolicySet) {
+    pub(crate) fn switch_to(&self, policy: &PolicySet) {
         self.remember_options(policy);
         let mut upstreams_by_name = self.upstreams_by_name.write();
         let mut adopted = HashMap::new();

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use oncegate_policy::internal::{PolicySet, Route};
 use oncegate_policy::matcher::normalise_host;
-use oncegate_policy::{PolicySet, Route, RouteIndex, RouteMatch, Segment};
+use oncegate_policy::{RouteIndex, RouteMatch, Segment};
 
 use crate::document::{Document, Operation};
 
@@ -40,6 +41,11 @@ fn sample_path(operation: &Operation) -> String {
 
 /// The routes that match no request of any operation.
 pub fn unmatched_routes<'a>(policy: &'a PolicySet, document: &Document) -> Vec<&'a Route> {
+    let is_used = matches_an_operation(document);
+    policy.routes.iter().map(|route| &**route).filter(|route| !is_used(&route.matcher)).collect()
+}
+
+pub(crate) fn matches_an_operation(document: &Document) -> impl Fn(&RouteMatch) -> bool {
     let as_route = |operation: &Operation| {
         let path = operation.pattern.clone().ok()?;
         let host = operation.host.as_deref().map(|host| normalise_host(host).into_owned());
@@ -50,7 +56,7 @@ pub fn unmatched_routes<'a>(policy: &'a PolicySet, document: &Document) -> Vec<&
     for (n, (operation, _)) in operations.iter().enumerate() {
         index.insert(operation, n);
     }
-    let matches_one = |route: &RouteMatch| {
+    move |route: &RouteMatch| {
         let candidates = index.candidates(route);
         candidates.into_iter().filter_map(|n| operations.get(n)).any(|(operation, host)| {
             (route.host.is_none() || host.is_none() || route.host == *host)
@@ -58,11 +64,5 @@ pub fn unmatched_routes<'a>(policy: &'a PolicySet, document: &Document) -> Vec<&
                     || operation.methods.iter().any(|method| route.methods.contains(method)))
                 && route.path.common(&operation.path).is_some()
         })
-    };
-    policy
-        .routes
-        .iter()
-        .map(|route| &**route)
-        .filter(|route| !matches_one(&route.matcher))
-        .collect()
+    }
 }

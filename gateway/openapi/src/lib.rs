@@ -24,6 +24,7 @@ mod json;
 mod node;
 mod parameters;
 mod protection;
+mod released;
 mod rewrite;
 mod template;
 mod tree;
@@ -31,7 +32,7 @@ mod value;
 mod yaml;
 
 pub use annotate::{Annotated, annotate};
-pub use coverage::{route_of, unmatched_routes};
 pub use document::{DOCUMENT_BYTES_MAX, Document, Operation};
 pub use protection::{Header, Protection, Refusal, RequestHeader};
+pub use released::{route_of, unmatched_routes};
 pub use tree::Syntax;

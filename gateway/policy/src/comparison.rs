@@ -1,13 +1,11 @@
-//! How two requests with one key are compared. The released `FingerprintMode` cannot express every mode,
-//! so the product matches only [`BodyComparison`].
+//! How the bodies of two requests with one key are compared.
 
 use crate::json::JsonPointer;
 
 /// How bodies are compared.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BodyComparison {
     /// Byte for byte.
-    #[default]
     Raw,
     /// As canonical JSON (RFC 8785), which ignores whitespace and the order of members.
     Json {
@@ -41,21 +39,4 @@ impl BodyComparison {
             Self::Raw | Self::Multipart => &[],
         }
     }
-}
-
-/// The `fingerprint` of a route or of its overlap.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Comparison<'a> {
-    /// How bodies are compared.
-    pub body: &'a BodyComparison,
-    /// Additional headers to compare: in lower case, sorted and deduplicated.
-    pub headers: &'a [String],
-}
-
-/// The modes of a route's fingerprints.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct BodyComparisons {
-    pub(crate) current: BodyComparison,
-    /// Only for a route with an overlap.
-    pub(crate) old: BodyComparison,
 }

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use crate::plugin::Component;
-use crate::policy::PolicySet;
+use crate::policy_set::PolicySet;
 
 /// A policy that forgets a derived key sooner than this expects repeats.
 const ID_RETENTION_MIN: Duration = Duration::from_secs(24 * 60 * 60);

@@ -10,7 +10,7 @@ use std::fmt;
 use crate::guard::Mode;
 use crate::matcher::{Matcher, PathPattern, RouteMatch, SEGMENTS_MAX, Segment};
 use crate::method::SAFE_METHODS;
-use crate::policy::PolicySet;
+use crate::policy_set::PolicySet;
 use crate::route_index::RouteIndex;
 use crate::variants::Variants;
 

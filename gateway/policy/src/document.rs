@@ -8,7 +8,7 @@
 //! | step | route setting | listener setting |
 //! |---|---|---|
 //! | 1. declare the field | `document/route.rs` | `document/settings.rs` |
-//! | 2. add it to the runtime struct | `RouteOptions` in `route_options.rs` | `Listener` in `settings.rs` |
+//! | 2. add it to the runtime struct | `Guard` in `guard.rs` | `Listener` in `settings.rs` |
 //! | 3. copy and cross-check it | `validate/guard.rs` | `validate/listener.rs` |
 //! | 4. use it | `gateway/server/src/exchange/` | `Limits` and its constructors in `gateway/http/src/listener/server.rs` |
 //! | 5. test it, in `gateway/policy/tests/policy/` | `routes.rs` | `settings.rs` |
@@ -25,8 +25,8 @@
 //!   `[recording]` and `[plugin_downloads]`, changing it needs a restart.
 //! - A route setting that also applies without `key` is copied in `validate/route.rs`. Add it to
 //!   `UNGUARDED_KEYS` there.
-//! - `Guard`, `Route` and `Upstream` are released, and cannot gain a field. Add it to `RouteOptions` in
-//!   `route_options.rs`, or to `UpstreamOptions` in `upstream_options.rs`.
+//! - The compiler asks for a new field of `Guard` in `profile.rs` and in `released/guard.rs`.
+//! - `Upstream` is released, and cannot gain a field. Add it to `UpstreamOptions` in `upstream_options.rs`.
 //! - A setting that changes identities or fingerprints must be part of `KeyRule`, of `overlap` and
 //!   of the server's epoch. Otherwise a retry after a reload runs again.
 //! - If running gateways differ in a route setting, that is an alert that a key can run twice. List a

@@ -4,7 +4,7 @@ use oncegate_core::OnUnknown;
 
 use crate::guard::{MissingKey, Mode, OnPluginError, OnStoreError};
 use crate::key_rule::Overlap;
-use crate::policy::Route;
+use crate::policy_set::Route;
 use crate::settle::Meaning;
 
 /// Statuses that an upstream may also return after it has executed the operation.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use figment::value::Value;
-use http::HeaderName;
+use http::{HeaderMap, HeaderName};
 use oncegate_config::form::Form;
 use oncegate_config::reader::{Node, Read};
 use oncegate_config::scalar::{choice, choices};
@@ -28,11 +28,16 @@ pub struct Guard {
     pub lists_methods: bool,
     /// The source of the scope.
     pub scope: ScopeSource,
+    /// The scope of a request that lacks the header of `scope`. Such a request has no record
+    /// without this setting, so it is no part of the epoch.
+    pub scope_fallback: Option<ScopeSource>,
     /// What to do with a request that lacks its scope, if the route says so. See
     /// [`Guard::forwards_without_scope`].
     pub missing_scope: Option<MissingKey>,
     /// Whether everything but the submission of an HTML form is forwarded unprotected.
     pub only_forms: bool,
+    /// Whether a derived key marks a duplicate only if its caller has sent no other write since.
+    pub only_consecutive: bool,
     /// Whether the route also takes its path in any letter case, and with or without a final slash.
     pub matches_variants: bool,
     /// What must be equal in two requests with the same key.
@@ -47,6 +52,8 @@ pub struct Guard {
     pub client_retries_for: Option<Duration>,
     /// The shortest time for which a record with an unknown outcome is kept. Zero: its retention.
     pub keep_unknown: Duration,
+    /// How long an answer that reached no client is kept. At most `retention_max`.
+    pub keep_undelivered: Option<Duration>,
     /// Whether the key is stored with the record until the outcome is known.
     pub keep_key: bool,
     /// How long a key is refused after its record has expired. Zero disables this.
@@ -68,6 +75,8 @@ pub struct Guard {
     pub settle: SettleTable,
     /// Whether a retry may run after an unknown outcome.
     pub on_unknown: OnUnknown,
+    /// Whether the upstream keeps a receipt of each execution.
+    pub receipts: bool,
     /// How to query the upstream about an unknown outcome.
     pub probe: Option<Probe>,
     /// What to do when the store is unavailable.
@@ -95,6 +104,17 @@ pub struct Guard {
 }
 
 impl Guard {
+    /// The scope that counts for a request with these headers: `usual`, or the fallback.
+    pub fn scope_for<'a>(&'a self, usual: &'a ScopeSource, headers: &HeaderMap) -> &'a ScopeSource {
+        let is_sent = |scope: &ScopeSource| {
+            scope.header().map(|name| headers.get(name).is_some_and(|value| !value.is_empty()))
+        };
+        let replaces = |fallback: &&ScopeSource| {
+            (is_sent(usual), is_sent(fallback)) == (Some(false), Some(true))
+        };
+        self.scope_fallback.as_ref().filter(replaces).unwrap_or(usual)
+    }
+
     /// Whether a request without its scope is forwarded unprotected, and not refused. A visitor has no
     /// cookie at first, so such a request is usual.
     pub fn forwards_without_scope(&self) -> bool {

@@ -2,40 +2,27 @@
 
 use std::time::Duration;
 
-pub use crate::comparison::{BodyComparison, BodyComparisons, Comparison};
+pub use crate::comparison::BodyComparison;
 pub use crate::content_key::derives_from_content;
 pub use crate::coverage::{Coverage, GuardedWrites, Handling, RouteOutline, parse_match};
-pub use crate::guard::record_lifetime;
+pub use crate::guard::{Guard, record_lifetime};
 use crate::json::JsonPointer;
-pub use crate::load::{load_any as load, load_any_policy_set as load_policy_set};
+pub use crate::key_rule::{FingerprintRule, KeyRule, OldKeys, Overlap};
+pub use crate::loader::{LoadedConfig, load, load_policy_set};
 pub use crate::plugin::PluginCode;
-use crate::policy::{PolicySet, Route};
-pub use crate::quick::quick_any as quick;
-pub use crate::route_options::{RouteOptions, SharedOptions};
+pub use crate::policy_set::{MatchedRoute, PolicySet, ResolvedPath, Route};
+pub use crate::process_settings::Settings;
+pub use crate::profile::{ProfileFields, ProfileText, Profiled};
+pub use crate::quick::quick;
 use crate::rpc_status::RpcStatus;
 use crate::settle::{Meaning, SettleTable};
 pub use crate::starter::receipts::ReceiptHandler;
 pub use crate::starter::setup::*;
-pub use crate::store_address::{postgres_database, released_store_address, store_address};
-pub use crate::store_section::any_store_section as store_section;
+pub use crate::store_section::store_section;
+pub use crate::store_settings::{StoreSettings, postgres_database};
 pub use crate::store_url::{PostgresAddress, StoreAddress, is_embedded_store, is_postgres};
 pub use crate::upstream_options::UpstreamOptions;
 pub use crate::url::split_url;
-
-/// The further settings of one of the policy's routes.
-pub fn options<'a>(policy: &'a PolicySet, route: &Route) -> &'a RouteOptions {
-    policy.options.get(route.guarded_operation())
-}
-
-/// [`options`] of the guarded route with this rule's operation.
-pub fn options_of_rule<'a>(policy: &'a PolicySet, rule: crate::KeyRule<'_>) -> &'a RouteOptions {
-    policy.options.get(Some(rule.operation))
-}
-
-/// [`options`] for a holder that cannot borrow from the policy. It allocates nothing.
-pub fn shared_options(policy: &PolicySet, route: &Route) -> SharedOptions {
-    policy.options.share(route.guarded_operation())
-}
 
 /// The further settings of the policy's upstream with this name.
 pub fn upstream_options(policy: &PolicySet, name: &str) -> UpstreamOptions {
@@ -78,7 +65,7 @@ pub fn guarded_for_other_method<'a>(
     path: &str,
 ) -> Option<&'a Route> {
     let others = ["POST", "PUT", "PATCH", "DELETE"].into_iter().filter(|other| *other != method);
-    let mut routes =
-        others.filter_map(|other| policy.routes.get(policy.matcher.find(host, other, path)?));
+    let mut routes = others
+        .filter_map(|other| policy.routes.get(policy.router.matcher.find(host, other, path)?));
     routes.find(|route| route.guard.is_some()).map(|route| &**route)
 }

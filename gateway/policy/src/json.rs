@@ -10,8 +10,8 @@ use serde_json::json;
 /// A parsed JSON pointer (RFC 6901).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JsonPointer {
-    text: String,
-    steps: Vec<String>,
+    pub(crate) text: String,
+    pub(crate) steps: Vec<String>,
 }
 
 impl JsonPointer {

@@ -4,6 +4,8 @@ use std::time::SystemTime;
 
 use oncegate_core::Operation;
 
+use crate::comparison::BodyComparison;
+
 /// The settings that determine the identity and fingerprint of a request. Two routes with equal
 /// rules and equal plugins find each other's records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,10 +81,9 @@ impl ScopeSource {
 
 /// What must be equal in two requests with the same key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(deprecated, reason = "`mode` is released")]
 pub struct FingerprintRule {
-    /// How bodies are compared. The gateway reads `RouteOptions::comparison` instead.
-    pub mode: crate::deprecated::FingerprintMode,
+    /// How bodies are compared.
+    pub body: BodyComparison,
     /// Additional headers to compare: in lower case, sorted and deduplicated.
     pub headers: Vec<String>,
 }

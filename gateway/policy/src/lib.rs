@@ -5,12 +5,13 @@
 //!
 //! | step | module |
 //! |---|---|
-//! | read and parse the files, merge the environment | `load`, with the crate `oncegate-config` |
+//! | read and parse the files, merge the environment | `loader`, with the crate `oncegate-config` |
 //! | insert the defaults of the edition | `edition` |
 //! | read each field, with its default and limits | `document` |
 //! | check rules between fields, build the runtime types | `validate` |
-//! | the runtime types | `policy`, `guard`, `upstream`, `settings`, … |
+//! | the runtime types | `policy_set`, `guard`, `upstream`, `settings`, … |
 //! | find the route of a request | `resolve`, `matcher` |
+//! | convert to the exported types, for other programs | `released` |
 //!
 //! **To add a setting**, follow the steps at the top of `document.rs`.
 
@@ -35,28 +36,29 @@ pub mod internal;
 mod json;
 mod keep_unknown;
 mod key_rule;
-pub mod load;
+mod loader;
 pub mod matcher;
 mod method;
 pub mod path;
 mod pattern;
 mod plugin;
-pub mod policy;
+mod policy_set;
 pub mod probe;
 mod problem_form;
+mod process_settings;
+mod profile;
 mod quick;
 mod readings;
 mod recording;
-mod released_store_url;
+mod released;
 mod resolve;
 mod route_index;
-mod route_options;
 mod rpc_status;
 pub mod settings;
 pub mod settle;
 pub mod starter;
-mod store_address;
 mod store_section;
+mod store_settings;
 mod store_url;
 mod stream;
 mod template;
@@ -81,30 +83,35 @@ pub use document::{reference, schema};
 pub use edition::{Edition, EditionDefault, Editions};
 pub use exceptions::Exception;
 pub use headers::{HeaderPattern, REPLAY_DROP_DEFAULT, ReplayDrop};
-pub use load::{LoadedConfig, Source, load, load_policy_set};
+pub use loader::Source;
 pub use matcher::{PathPattern, RouteMatch, Segment, method_is_ambiguous};
 pub use method::OTHER_SAFE_METHODS;
 pub use path::{AmbiguousPaths, PathError, canonical};
-pub use policy::{
-    BUILTINS, Component, FingerprintRule, FormerComponent, FormerVersion, Guard, InFlight,
-    JsonPointer, KeyRule, MatchedRoute, MissingKey, Mode, OldKeys, OldRuleUse, OnPluginError,
-    OnStoreError, Overlap, PluginSpec, PolicySet, Route, SAFE_METHODS, ScopeSource,
-};
 pub use probe::{
     Piece, Probe, ProbeAnswer, ProbeHeader, ProbeRule, ProbeRules, ProbeSource, ProbeValue,
     Template, is_probe_failure,
 };
 pub use problem_form::{ProblemForm, ProblemPart, ProblemTemplate};
-pub use quick::{Quick, QuickLimits, quick, quick_with_edition, quick_with_limits};
+pub use quick::{Quick, QuickLimits};
 pub use recording::{Confidential, Recordable, Recording};
+pub use released::functions::{
+    LoadedConfig, load, load_policy_set, quick, quick_with_edition, quick_with_limits,
+    store_section,
+};
+pub use released::policy::{
+    BUILTINS, Component, FingerprintRule, FormerComponent, FormerVersion, Guard, InFlight,
+    JsonPointer, KeyRule, MatchedRoute, MissingKey, Mode, OldKeys, OldRuleUse, OnPluginError,
+    OnStoreError, Overlap, PluginSpec, PolicySet, Route, SAFE_METHODS, ScopeSource,
+};
+pub use released::routes::ResolvedPath;
+pub use released::{load, policy};
 #[allow(deprecated)]
-pub use released_store_url::StoreUrl;
-pub use resolve::{PathRefusal, ResolvedPath};
+pub use released::{policy::FingerprintMode, settings::StoreUrl};
+pub use resolve::PathRefusal;
 pub use route_index::RouteIndex;
 pub use rpc_status::RpcStatus;
 pub use settings::{AccessLogFormat, PluginCache, ProblemSettings, Sealing, Settings};
 pub use settle::{Delivery, Evidence, Meaning, RELEASED_BY_DEFAULT, SettleTable, StatusPattern};
-pub use store_section::store_section;
 pub use stream::{ClientStreams, OnDisconnect, StreamSettings, StreamedAnswers};
 pub use upstream::{Balance, CaFile, Endpoint, HealthCheck, Protocol, Upstream, UpstreamTls};
 pub use validate::webhooks::reads_webhook_ids;
@@ -113,6 +120,5 @@ pub use watch::Watcher;
 
 #[allow(deprecated)]
 pub use deprecated::{
-    Asking, Counts, FingerprintMode, Loaded, Matched, ProblemPages, Proof, Tls, question_failed,
-    requests,
+    Asking, Counts, Loaded, Matched, ProblemPages, Proof, Tls, question_failed, requests,
 };

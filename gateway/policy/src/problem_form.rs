@@ -36,7 +36,7 @@ pub enum ProblemForm {
 pub struct ProblemTemplate {
     /// The `Content-Type`.
     pub media_type: HeaderValue,
-    body: BodyTemplate,
+    pub(crate) body: BodyTemplate,
 }
 
 /// What a placeholder stands for.
@@ -66,23 +66,23 @@ const PARTS: [(&str, ProblemPart); 6] = [
 ];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum BodyPiece {
+pub(crate) enum BodyPiece {
     Text(String),
     Part { part: ProblemPart, is_quoted: bool },
 }
 
 /// The language of a template, which its media type names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Syntax {
+pub(crate) enum Syntax {
     Json,
     Xml,
 }
 
 /// The body of a [`ProblemTemplate`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct BodyTemplate {
-    syntax: Syntax,
-    pieces: Vec<BodyPiece>,
+pub(crate) struct BodyTemplate {
+    pub(crate) syntax: Syntax,
+    pub(crate) pieces: Vec<BodyPiece>,
 }
 
 impl ProblemTemplate {

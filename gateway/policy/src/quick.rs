@@ -17,7 +17,7 @@ use oncegate_config::error::Problems;
 use oncegate_config::layers::Environment;
 
 use crate::edition::{self, Edition};
-use crate::load::{LoadedConfig, load_generated, without_postgres};
+use crate::loader::{LoadedConfig, load_generated};
 use crate::upstream::parse_endpoint;
 
 /// The private ranges that containers and clusters use (RFC 1918, RFC 4193).
@@ -47,31 +47,7 @@ pub struct QuickLimits {
 }
 
 /// Builds and validates the policy. Environment variables override its settings.
-pub fn quick(quick: &Quick, env: &Environment) -> Result<LoadedConfig, Problems> {
-    quick_with_edition(quick, Edition::default(), env)
-}
-
-/// As [`quick`], with the defaults of this edition.
-pub fn quick_with_edition(
-    quick: &Quick,
-    edition: Edition,
-    env: &Environment,
-) -> Result<LoadedConfig, Problems> {
-    quick_with_limits(quick, edition, &QuickLimits::default(), env)
-}
-
-/// As [`quick_with_edition`], with these limits.
-pub fn quick_with_limits(
-    quick: &Quick,
-    edition: Edition,
-    limits: &QuickLimits,
-    env: &Environment,
-) -> Result<LoadedConfig, Problems> {
-    quick_any(quick, edition, limits, env).and_then(without_postgres)
-}
-
-/// [`quick_with_limits`] for the gateway's own crates: also with a store that the released types cannot express.
-pub fn quick_any(
+pub fn quick(
     quick: &Quick,
     edition: Edition,
     limits: &QuickLimits,

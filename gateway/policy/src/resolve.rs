@@ -10,17 +10,46 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use crate::guard::Mode;
+use crate::matcher::{Matcher, RouteMatch};
 use crate::path::{AmbiguousPaths, PathError, canonical};
 use crate::pattern::Segment;
-use crate::policy::{MatchedRoute, PolicySet, Route};
 use crate::readings;
+use crate::variants::Variants;
+
+/// Finds routes in the list that it was made from.
+#[derive(Debug)]
+pub(crate) struct Router {
+    pub(crate) matcher: Matcher,
+    pub(crate) variants: Variants,
+}
+
+/// What a [`Router`] reads of a route, be it the product's or the released one.
+pub(crate) trait Routed {
+    fn routing(&self) -> Routing<'_>;
+    /// `None` if a request with this method is not guarded.
+    fn mode_for(&self, method: &str) -> Option<Mode>;
+}
+
+pub(crate) struct Routing<'a> {
+    pub(crate) matcher: &'a RouteMatch,
+    pub(crate) upstream: &'a str,
+    pub(crate) ambiguous_paths: AmbiguousPaths,
+}
+
+/// A route with the path parameters of a request.
+#[derive(Debug)]
+pub struct Found<'a, R> {
+    /// The route.
+    pub route: &'a Arc<R>,
+    /// Names and values, in the order of the pattern. The values are still percent-encoded.
+    pub params: Vec<(String, String)>,
+}
 
 /// The route of a request, and the spellings of its path.
 #[derive(Debug)]
-#[non_exhaustive]
-pub struct ResolvedPath<'a> {
+pub struct Resolved<'a, R> {
     /// `None` if no route matches.
-    pub matched: Option<MatchedRoute<'a>>,
+    pub matched: Option<Found<'a, R>>,
     /// The spelling for plugins, keys and fingerprints, if it differs from the client's.
     pub filed: Option<String>,
     /// Whether the upstream must get `filed` instead of the client's bytes.
@@ -47,18 +76,34 @@ pub enum PathRefusal {
     TooManyReadings,
 }
 
-impl PolicySet {
-    /// Returns the route for a path, without its query, as the client sent it.
-    pub fn resolve(
+impl Router {
+    /// The most specific route for a canonical path.
+    pub(crate) fn route<'a, R: Routed>(
         &self,
+        routes: &'a [Arc<R>],
+        host: &str,
+        method: &str,
+        path: &str,
+    ) -> Option<Found<'a, R>> {
+        let exact = self.matcher.find(host, method, path).and_then(|index| routes.get(index));
+        let variant =
+            self.variants.find(host, method, path, exact.map(|route| route.routing().matcher));
+        let route = variant.and_then(|index| routes.get(index)).or(exact)?;
+        Some(Found { route, params: route.routing().matcher.path.params(path) })
+    }
+
+    /// The route for a path, without its query, as the client sent it.
+    pub(crate) fn resolve<'a, R: Routed>(
+        &self,
+        routes: &'a [Arc<R>],
         host: &str,
         method: &str,
         sent: &str,
-    ) -> Result<ResolvedPath<'_>, PathRefusal> {
-        let route_of = |reading: &str| Some(self.route(host, method, reading)?.route);
+    ) -> Result<Resolved<'a, R>, PathRefusal> {
+        let route_of = |reading: &str| Some(self.route(routes, host, method, reading)?.route);
         let error = match canonical(sent) {
             Ok(filed) => {
-                let matched = self.route(host, method, &filed);
+                let matched = self.route(routes, host, method, &filed);
                 let filed = (filed != sent).then(|| Cow::into_owned(filed));
                 // The canonical form itself goes upstream unchecked: no spelling is safer.
                 let forwards_filed = filed.is_some()
@@ -68,37 +113,36 @@ impl PolicySet {
                             others.any(|other| is_other_guard(other, matched.route, method))
                         })
                     });
-                return Ok(ResolvedPath { matched, filed, forwards_filed, is_ambiguous: false });
+                return Ok(Resolved { matched, filed, forwards_filed, is_ambiguous: false });
             }
             Err(error) => error,
         };
         readings::check_decoded(sent)?;
         let filed = readings::normalised(sent);
-        let matched = self.route(host, method, &filed).ok_or(error)?;
-        let is_ambiguous = match matched.route.ambiguous_paths {
+        let matched = self.route(routes, host, method, &filed).ok_or(error)?;
+        let routing = matched.route.routing();
+        let is_ambiguous = match routing.ambiguous_paths {
             AmbiguousPaths::Check => true,
             AmbiguousPaths::Allow => false,
             AmbiguousPaths::Refuse => return Err(error.into()),
         };
         // A route for a whole tree does not say how the upstream reads the paths of other routes in it.
-        let is_tree =
-            matches!(matched.route.matcher.path.segments().last(), Some(Segment::Rest(_)));
+        let is_tree = matches!(routing.matcher.path.segments().last(), Some(Segment::Rest(_)));
         let all = readings::of_ambiguous(sent, is_ambiguous || is_tree)
             .ok_or(PathRefusal::TooManyReadings)?;
-        let is_harmless = |other: &Arc<Route>| {
+        let is_harmless = |other: &Arc<R>| {
             !is_other_guard(other, matched.route, method)
-                && other.upstream.name == matched.route.upstream.name
+                && other.routing().upstream == routing.upstream
         };
         if !all.iter().all(|reading| route_of(reading).is_some_and(is_harmless)) {
             return Err(PathRefusal::OtherRoute);
         }
         let filed = (filed != sent).then_some(filed);
-        Ok(ResolvedPath { matched: Some(matched), filed, forwards_filed: false, is_ambiguous })
+        Ok(Resolved { matched: Some(matched), filed, forwards_filed: false, is_ambiguous })
     }
 }
 
 /// Whether `other` would protect a request that takes `route`. Shadow mode protects nothing.
-fn is_other_guard(other: &Arc<Route>, route: &Arc<Route>, method: &str) -> bool {
-    !Arc::ptr_eq(other, route)
-        && other.guard_for(method).is_some_and(|guard| guard.mode == Mode::Enforce)
+fn is_other_guard<R: Routed>(other: &Arc<R>, route: &Arc<R>, method: &str) -> bool {
+    !Arc::ptr_eq(other, route) && other.mode_for(method) == Some(Mode::Enforce)
 }

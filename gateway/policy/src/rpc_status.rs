@@ -2,7 +2,7 @@
 
 /// A status of gRPC or Connect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RpcStatus(u8);
+pub struct RpcStatus(pub(crate) u8);
 
 /// The name and the HTTP equivalent of each status, by its number.
 const STATUSES: [(&str, u16); 17] = [

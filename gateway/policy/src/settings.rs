@@ -2,8 +2,6 @@
 //!
 //! All but `[recording]` and `[plugin_downloads]` need a restart. See [`Settings::needs_restart`].
 
-#![allow(deprecated, reason = "`Store` has the released `StoreUrl`")]
-
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -17,77 +15,11 @@ use oncegate_config::scalar::choices;
 use oncegate_config::secret::{LongSecret, Secret, read_token_file};
 
 use crate::problem_form::ProblemForm;
-use crate::recording::Recording;
-pub use crate::released_store_url::StoreUrl;
 
+#[allow(deprecated)]
 pub use crate::deprecated::{Former, ProblemPages, listener::Tls};
-
-/// Everything except upstreams, authenticators, plugins and routes.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Settings {
-    /// `[listener]`
-    pub listener: Listener,
-    /// `[tls]`. `None` if clients connect without TLS.
-    pub tls: Option<ListenerTls>,
-    /// `[overload]`
-    pub overload: Overload,
-    /// `[admin]`
-    pub admin: Admin,
-    /// `[store]`
-    pub store: Store,
-    /// `[drain]`
-    pub drain: Drain,
-    /// `[secrets]`
-    pub secrets: Secrets,
-    /// `[sealing]` and `[sealing_keys]`
-    pub sealing: Sealing,
-    /// `[plugin_limits]`
-    pub plugin_limits: PluginLimits,
-    /// `[plugin_cache]`
-    pub plugin_cache: Option<PluginCache>,
-    /// `[plugin_downloads]`. A reload applies it.
-    pub plugin_downloads: PluginDownloads,
-    /// `[problems]`
-    pub problems: ProblemSettings,
-    /// `[recording]`. A reload applies it.
-    pub recording: Recording,
-}
-
-impl Settings {
-    /// The sections that differ in `loaded` and take effect only after a restart.
-    pub fn needs_restart(&self, loaded: &Self) -> Vec<&'static str> {
-        // No `..` here: a new section must not compile until it is listed below or ignored.
-        let Self {
-            listener,
-            tls,
-            overload,
-            admin,
-            store,
-            drain,
-            secrets,
-            sealing,
-            plugin_limits,
-            plugin_cache,
-            plugin_downloads: _,
-            problems,
-            recording: _,
-        } = self;
-        let sections = [
-            ("listener", *listener == loaded.listener),
-            ("tls", *tls == loaded.tls),
-            ("overload", *overload == loaded.overload),
-            ("admin", *admin == loaded.admin),
-            ("store", *store == loaded.store),
-            ("drain", *drain == loaded.drain),
-            ("secrets", *secrets == loaded.secrets),
-            ("sealing", *sealing == loaded.sealing),
-            ("plugin_limits", *plugin_limits == loaded.plugin_limits),
-            ("plugin_cache", *plugin_cache == loaded.plugin_cache),
-            ("problems", *problems == loaded.problems),
-        ];
-        sections.into_iter().filter(|(_, same)| !same).map(|(name, _)| name).collect()
-    }
-}
+#[allow(deprecated)]
+pub use crate::released::settings::{Settings, Store, StoreUrl};
 
 /// The client listener and its limits.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -223,43 +155,6 @@ impl Admin {
         let Some(path) = &self.token_file else { return Ok(self.token.clone()) };
         read_token_file(path).map(Some).map_err(|problem| format!("admin.token_file: {problem}"))
     }
-}
-
-/// The record store.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Store {
-    /// The kind and address of the store.
-    pub url: StoreUrl,
-    /// Separates gateways that share a store. It is part of every identity.
-    pub namespace: String,
-    /// The timeout of one command.
-    pub timeout: Duration,
-    /// Whether large answers are stored compressed.
-    pub compress: bool,
-    /// The Redis user.
-    pub username: Option<String>,
-    /// The Redis password.
-    pub password: Option<Secret<String>>,
-    /// The file with the Redis password, instead of `password`.
-    pub password_file: Option<PathBuf>,
-    /// The user for the sentinels of `redis+sentinel://`.
-    pub sentinel_username: Option<String>,
-    /// The password for the sentinels.
-    pub sentinel_password: Option<Secret<String>>,
-    /// The file with that password, instead of `sentinel_password`.
-    pub sentinel_password_file: Option<PathBuf>,
-    /// The CA certificates for `rediss://`.
-    pub ca_file: Option<PathBuf>,
-    /// Whether to start although the Redis may evict records that are still needed.
-    pub allow_eviction: bool,
-    /// Whether to start although the Redis has no persistence.
-    pub allow_volatile: bool,
-    /// Whether the Redis is declared to keep every acknowledged write without an append-only file.
-    pub durable: bool,
-    /// How many replicas must confirm a write before the gateway calls the upstream or responds.
-    pub wait_replicas: usize,
-    /// The timeout for that confirmation.
-    pub wait_timeout: Duration,
 }
 
 /// Graceful shutdown.

@@ -88,7 +88,7 @@ pub struct Evidence {
 /// also applies to 503.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SettleTable {
-    configured: Vec<(StatusPattern, Meaning)>,
+    pub(crate) configured: Vec<(StatusPattern, Meaning)>,
     pub(crate) named: Vec<(RpcStatus, Meaning)>,
     /// The name of a plugin that is called before this table is used.
     pub plugin: Option<String>,

@@ -8,24 +8,11 @@ use oncegate_config::layers::{Environment, SourceFile, layer, section};
 use oncegate_config::reader::Report;
 
 use crate::document::SECTIONS;
-use crate::released_store_url::not_expressible;
-use crate::settings::Store;
-use crate::store_url::StoreAddress;
+use crate::store_settings::StoreSettings;
 use crate::validate;
 
 /// The store that a gateway with these files and this environment uses. Other sections are not checked.
-pub fn store_section(files: Option<&Path>, env: &Environment) -> Result<Store, Problems> {
-    match any_store_section(files, env)? {
-        (store, StoreAddress::Embedded(_) | StoreAddress::Redis(_)) => Ok(store),
-        (_, StoreAddress::Postgres(_)) => Err(not_expressible()),
-    }
-}
-
-/// [`store_section`] for the gateway's own crates: also a store that the released types cannot express.
-pub fn any_store_section(
-    files: Option<&Path>,
-    env: &Environment,
-) -> Result<(Store, StoreAddress), Problems> {
+pub fn store_section(files: Option<&Path>, env: &Environment) -> Result<StoreSettings, Problems> {
     let (report, mut sources) = (Report::default(), Vec::new());
     for (path, text) in files.map(read_consistently).unwrap_or_default() {
         let place = Place::in_file(&path, "");
@@ -35,8 +22,7 @@ pub fn any_store_section(
         }
     }
     let layers = layer(&sources, SECTIONS, env.settings(SECTIONS, &Report::default()));
-    let (store, postgres) = validate::store::store(section("store", &layers, &report), &report);
+    let store = validate::store::store(section("store", &layers, &report), &report);
     report.close()?;
-    let address = postgres.map_or_else(|| store.url.address(), StoreAddress::Postgres);
-    Ok((store, address))
+    Ok(store)
 }

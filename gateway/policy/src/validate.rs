@@ -14,8 +14,7 @@ use crate::auth::Authenticator;
 use crate::document::FileDocument;
 use crate::json::JsonPointer;
 use crate::plugin::PluginSpec;
-use crate::policy::Route;
-use crate::route_options::OptionsByRoute;
+use crate::policy_set::Route;
 use crate::settings::Secrets;
 use crate::upstream::Upstream;
 use crate::upstream_options::UpstreamOptions;
@@ -52,7 +51,6 @@ pub(crate) struct Definitions {
     pub(crate) auths: BTreeMap<String, Authenticator>,
     pub(crate) plugins: BTreeMap<String, PluginSpec>,
     pub(crate) routes: Vec<Route>,
-    pub(crate) options: OptionsByRoute,
     pub(crate) upstream_options: BTreeMap<String, UpstreamOptions>,
     pub(crate) principal_fields: BTreeMap<String, JsonPointer>,
 }
@@ -118,20 +116,13 @@ pub(crate) fn policy(
     cross_route::check_operations(&routes, report);
     cross_route::warn_of_other_hosts(&routes, report);
     path_variants::warn(&routes, report);
-    let mut options = OptionsByRoute::default();
-    let valid = routes.into_iter().filter_map(|checked| {
-        let route = checked.route?;
-        options.insert(&route.operation, checked.options);
-        Some(route)
-    });
-    let routes: Vec<Route> = valid.collect();
+    let routes: Vec<Route> = routes.into_iter().filter_map(|checked| checked.route).collect();
     cross_route::warn_of_unused(&references, &routes, report);
     Definitions {
         upstreams: valid_entries(references.upstreams),
         auths: valid_entries(references.auths),
         plugins: valid_entries(references.plugins),
         routes,
-        options,
         upstream_options,
         principal_fields: references.principal_fields,
     }

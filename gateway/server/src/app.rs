@@ -16,9 +16,9 @@ use anyhow::Context as _;
 use oncegate_config::secret::read_token_file;
 use oncegate_config::terminal::output;
 use oncegate_http::listener::{self, Limits, Server, Tls, sockets};
-use oncegate_policy::internal::store_address;
+use oncegate_policy::AccessLogFormat;
+use oncegate_policy::internal::{LoadedConfig, Settings};
 use oncegate_policy::settings::Drain;
-use oncegate_policy::{AccessLogFormat, LoadedConfig, Settings};
 use sd_notify::NotifyState;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
@@ -28,7 +28,7 @@ use self::last_store::find_store;
 use self::reload::{Reloader, WatchedFiles};
 pub use self::signals::{Interrupted, Signals, ask_to_stop};
 use self::store::{NEW_STORE, OpenStore, sealed};
-pub use self::store::{open_any_side, open_side, review_start};
+pub use self::store::{open_side, review_start};
 use crate::admin;
 use crate::admin::port::{AdminPort, AdminSocket};
 use crate::base::cores;
@@ -64,86 +64,85 @@ pub struct App {
     signals: Signals,
 }
 
-impl App {
-    /// Builds the gateway and starts to listen. `watched` are the policy files to reload, if there
-    /// are any. SIGTERM or SIGINT ends the start with the error [`Interrupted`].
-    pub async fn start(
-        loaded: LoadedConfig,
-        watched: Option<WatchedFiles>,
-        earlier: EarlierKeys,
-    ) -> anyhow::Result<Self> {
-        process::started();
-        let mut signals = Signals::catch()?;
-        let settings = loaded.settings.clone();
-        let address = store_address(&settings.store, &loaded.policy);
-        let mut admin_port = AdminPort::open_if_free(&settings);
-        let cores = cores::start(&settings).context("a thread for requests cannot be started")?;
-        let host = plugins::host(&settings)?;
-        if let Some(watched) = &watched {
-            // Watch before the plugins are read, so that no change to them is missed.
-            let files = loaded.policy.files.clone();
-            watched.watcher.watch(files).context("the policy's files cannot be watched")?;
-        }
-        let generation = signals.interrupt(Generation::first(&host, loaded)).await??;
-        let policy = watched.as_ref().map(|watched| watched.source.path.as_path());
-        let (OpenStore { store, place, embedded, credential_files, is_new }, store_warning) =
-            signals.interrupt(find_store((&settings.store, &address), policy, &cores)).await??;
-        let token = admin_token(&settings, &credential_files)?;
-        let (store, switch) = sealed(store, &settings.sealing, settings.store.compress)?;
-        let mut gateway = Gateway::new(store, generation, &settings);
-        gateway.credential_files = credential_files;
-        (gateway.store_place, gateway.store_warning) = (place, store_warning);
-        gateway.access_log = access_log(&settings, &gateway).context("listener.access_log")?;
-        gateway.traces = Traces::of_environment(gateway.metrics.telemetry_dropped.of(["spans"]))?;
-        gateway.drain_began = admin_port.closing.clone();
-        let gateway = Arc::new(gateway);
-        signals.interrupt(gateway.audit.check()).await?.context("admin.audit_log")?;
-        signals.interrupt(gateway.fleet.review(earlier)).await??;
-        let (shared, takes_over) = (settings.listener.reuse_port, settings.listener.take_over);
-        let stop = CancellationToken::new();
-        let tls = settings.tls.clone().map(|files| Tls::start(files, stop.clone())).transpose()?;
-        let secure = tls.is_some();
-        if shared && takes_over {
-            check_take_over(&gateway, settings.listener.address)?;
-        }
-        // Bind the client socket last. On a shared address connections arrive at once, so nothing
-        // may fail after that.
-        let (admin_address, admin_socket) = admin_port.bind(&settings)?;
-        let tcp = match sockets::inherited()? {
-            Some(inherited) => inherited,
-            None => sockets::listen("listener.address", settings.listener.address, shared)?,
-        };
-        if shared {
-            let steer = if takes_over { listener::take_over } else { listener::share_connections };
-            steer(&tcp);
-            if let AdminSocket::Waiting(admin_tcp) = &admin_socket {
-                steer(admin_tcp);
-            }
-        }
-        let address = tcp.local_addr()?;
-        let reloader = watched.map(|files| Reloader::new(&gateway, host, &settings, files));
-        let sealing = SealingGate::new(switch, &settings.sealing);
-        let activity = background::start(&gateway, reloader, sealing, &stop).await;
-        let clients = client_listener(&gateway, &settings, tls, &stop, cores);
-        let clients = tokio::spawn(listener::serve(tcp, clients));
-        let backup = admin::backup::routes(&gateway, embedded);
-        let api = admin::router(Arc::clone(&gateway), activity, token, backup);
-        let (operators, stop_admin) = admin_port.serve(admin_socket, &settings, api);
-        Ok(Self {
-            address,
-            secure,
-            admin_address,
-            has_new_store: is_new,
-            gateway,
-            settings,
-            stop,
-            stop_admin,
-            clients,
-            operators,
-            signals,
-        })
+/// Builds the gateway and starts to listen. `watched` are the policy files to reload, if there
+/// are any. SIGTERM or SIGINT ends the start with the error [`Interrupted`].
+pub async fn start(
+    loaded: LoadedConfig,
+    watched: Option<WatchedFiles>,
+    earlier: EarlierKeys,
+) -> anyhow::Result<App> {
+    process::started();
+    let mut signals = Signals::catch()?;
+    let settings = loaded.settings.clone();
+    let mut admin_port = AdminPort::open_if_free(&settings);
+    let cores = cores::start(&settings).context("a thread for requests cannot be started")?;
+    let host = plugins::host(&settings)?;
+    if let Some(watched) = &watched {
+        // Watch before the plugins are read, so that no change to them is missed.
+        let files = loaded.policy.files.clone();
+        watched.watcher.watch(files).context("the policy's files cannot be watched")?;
     }
+    let generation = signals.interrupt(Generation::first(&host, loaded)).await??;
+    let policy = watched.as_ref().map(|watched| watched.source.path.as_path());
+    let (OpenStore { store, place, embedded, credential_files, is_new }, store_warning) =
+        signals.interrupt(find_store(&settings.store, policy, &cores)).await??;
+    let token = admin_token(&settings, &credential_files)?;
+    let (store, switch) = sealed(store, &settings.sealing, settings.store.compress)?;
+    let mut gateway = Gateway::new(store, generation, &settings);
+    gateway.credential_files = credential_files;
+    (gateway.store_place, gateway.store_warning) = (place, store_warning);
+    gateway.access_log = access_log(&settings, &gateway).context("listener.access_log")?;
+    gateway.traces = Traces::of_environment(gateway.metrics.telemetry_dropped.of(["spans"]))?;
+    gateway.drain_began = admin_port.closing.clone();
+    let gateway = Arc::new(gateway);
+    signals.interrupt(gateway.audit.check()).await?.context("admin.audit_log")?;
+    signals.interrupt(gateway.fleet.review(earlier)).await??;
+    let (shared, takes_over) = (settings.listener.reuse_port, settings.listener.take_over);
+    let stop = CancellationToken::new();
+    let tls = settings.tls.clone().map(|files| Tls::start(files, stop.clone())).transpose()?;
+    let secure = tls.is_some();
+    if shared && takes_over {
+        check_take_over(&gateway, settings.listener.address)?;
+    }
+    // Bind the client socket last. On a shared address connections arrive at once, so nothing
+    // may fail after that.
+    let (admin_address, admin_socket) = admin_port.bind(&settings)?;
+    let tcp = match sockets::inherited()? {
+        Some(inherited) => inherited,
+        None => sockets::listen("listener.address", settings.listener.address, shared)?,
+    };
+    if shared {
+        let steer = if takes_over { listener::take_over } else { listener::share_connections };
+        steer(&tcp);
+        if let AdminSocket::Waiting(admin_tcp) = &admin_socket {
+            steer(admin_tcp);
+        }
+    }
+    let address = tcp.local_addr()?;
+    let reloader = watched.map(|files| Reloader::new(&gateway, host, &settings, files));
+    let sealing = SealingGate::new(switch, &settings.sealing);
+    let activity = background::start(&gateway, reloader, sealing, &stop).await;
+    let clients = client_listener(&gateway, &settings, tls, &stop, cores);
+    let clients = tokio::spawn(listener::serve(tcp, clients));
+    let backup = admin::backup::routes(&gateway, embedded);
+    let api = admin::router(Arc::clone(&gateway), activity, token, backup);
+    let (operators, stop_admin) = admin_port.serve(admin_socket, &settings, api);
+    Ok(App {
+        address,
+        secure,
+        admin_address,
+        has_new_store: is_new,
+        gateway,
+        settings,
+        stop,
+        stop_admin,
+        clients,
+        operators,
+        signals,
+    })
+}
 
+impl App {
     /// Serves until SIGTERM, SIGINT or `POST /drain`, then drains: stops accepting and lets running requests
     /// finish. At the drain deadline, the remaining keys are released or marked unknown. A second
     /// signal ends the drain at once.
@@ -274,7 +273,7 @@ pub fn announce(app: &App) -> std::io::Result<()> {
     writeln!(out, "admin on http://{}", app.admin_address)?;
     // With an access log, a program reads the lines that follow. The log has the notice too.
     if app.has_new_store && app.settings.listener.access_log == AccessLogFormat::Off {
-        writeln!(out, "NEW STORE at {}\n{NEW_STORE}.", app.settings.store.url.place())?;
+        writeln!(out, "NEW STORE at {}\n{NEW_STORE}.", app.settings.store.address.place())?;
     }
     out.flush()?;
     notify_manager(NotifyState::Ready);

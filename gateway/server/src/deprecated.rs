@@ -1,15 +1,14 @@
-//! Former names of the items at the crate's root. Those of `epoch` and `explain` are in these modules,
-//! which would otherwise form an import cycle with this one.
+//! Former names of the items at the crate's root. Those of `epoch` and `explain` are in these modules.
 
 #![allow(missing_docs, reason = "each note names the documented item")]
 
 use oncegate_policy::Settings;
 
-use crate::app;
 use crate::app::reload;
 use crate::fleet::history;
+use crate::released::app;
+use crate::released::generation::Generation;
 use crate::rules::epoch;
-use crate::rules::generation::Generation;
 use crate::telemetry::decision;
 
 #[deprecated(since = "0.3.0", note = "renamed to `EarlierKeys`")]

@@ -14,7 +14,8 @@ pub(crate) mod unknown;
 use std::sync::Arc;
 use std::time::Duration;
 
-use oncegate_policy::{Problems, Settings};
+use oncegate_policy::Problems;
+use oncegate_policy::internal::Settings;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 

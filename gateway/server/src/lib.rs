@@ -13,27 +13,31 @@ mod fleet;
 #[cfg(test)]
 mod fuzz;
 mod records;
+mod released;
 mod rules;
 mod telemetry;
 
 pub use self::app::reload::WatchedFiles;
-pub use self::app::{App, Interrupted, Signals, announce, ask_to_stop, open_side, review_start};
-pub use self::base::refusals;
+pub use self::app::{App, Interrupted, Signals, announce, ask_to_stop};
 #[allow(deprecated)]
 pub use self::deprecated::{Earlier, Line, Watched, rehearse_start};
-pub use self::exchange::explain;
 pub use self::fleet::history::EarlierKeys;
 pub use self::fleet::moving;
 pub use self::records::label::{KeyDigest, key_digest};
-pub use self::rules::epoch;
-pub use self::rules::generation::Generation;
-pub use self::rules::plugins::{host as plugin_host, host_or_cache as plugin_host_or_cache};
+pub use self::released::app::{open_side, review_start};
+pub use self::released::generation::{Generation, plugin_host, plugin_host_or_cache};
+pub use self::released::{epoch, explain, refusals};
 pub use self::telemetry::decision::DecisionLine;
 
 /// What the gateway's own crates share. These names may change in any release.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::app::open_any_side as open_side;
+    pub use crate::app::{open_side, review_start, start};
+    pub use crate::base::refusals;
+    pub use crate::exchange::explain;
+    pub use crate::rules::epoch;
     pub use crate::rules::epoch::other_store::other_store_note;
     pub use crate::rules::epoch::removed::removed_guards;
+    pub use crate::rules::generation::Generation;
+    pub use crate::rules::plugins::host_or_cache as plugin_host_or_cache;
 }

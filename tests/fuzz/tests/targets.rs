@@ -9,7 +9,8 @@ use oncegate_core::{Key, Operation, unhex};
 use oncegate_fuzz::{damaged, damaged_text, files};
 use oncegate_plugin_host::internal::was_read_leniently;
 use oncegate_plugin_host::{Part, Request, digest, resolve};
-use oncegate_policy::{Environment, JsonPointer, PathPattern, Source, canonical, load};
+use oncegate_policy::internal::load;
+use oncegate_policy::{Environment, JsonPointer, PathPattern, Source, canonical};
 use oncegate_store::record::{StoredRecord, decode, decode_answer, encode, encode_answer};
 use proptest::prelude::*;
 

@@ -10,13 +10,11 @@ use crate::common::read_file;
 /// The path of the crate's root is empty.
 pub(super) type ImportGraph = BTreeMap<String, BTreeSet<String>>;
 
-/// Reads the crate in this `src` folder. Tests and `deprecated.rs` may import anything, so their
-/// imports are left out.
+/// Reads the crate in this `src` folder. Tests may import anything, so their imports are left out.
 pub(super) fn read(src: &Path) -> ImportGraph {
     let sources = Sources::read(src);
-    let modules = sources.files.keys().filter(|module| *module != "deprecated");
     let imports = |module: &str| sources.imports(module).into_iter().map(str::to_owned).collect();
-    modules.map(|module| (module.clone(), imports(module))).collect()
+    sources.files.keys().map(|module| (module.clone(), imports(module))).collect()
 }
 
 /// The files of one crate, by module path.

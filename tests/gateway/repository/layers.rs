@@ -35,6 +35,9 @@ const STATE_OF_STEPS: [&str; 4] = [
     "exchange::stream::live",
 ];
 
+/// The modules that keep released names and types working. They stand above the rest of their crate.
+const BORDER: [&str; 2] = ["released", "deprecated"];
+
 /// Every layer may use this crate. It has the compiled built-in plugins, and no gateway code.
 const BUILT_IN: &str = "built-in";
 
@@ -111,12 +114,25 @@ fn sibling_modules_have_no_import_cycle() {
     });
 }
 
+/// A module may only re-export such an item, to keep its released path.
+#[test]
+fn the_product_uses_nothing_that_is_kept_for_earlier_releases() {
+    let is_border = |module: &str| module.split("::").next().is_some_and(|it| BORDER.contains(&it));
+    for name in LAYERS.concat() {
+        let graph = import_graph::read(&repository().join("gateway").join(name).join("src"));
+        for (importer, all) in graph.iter().filter(|(module, _)| !is_border(module)) {
+            let used: Vec<&String> = all.iter().filter(|module| is_border(module)).collect();
+            assert!(used.is_empty(), "gateway/{name}: `{importer}` imports {used:?}");
+        }
+    }
+}
+
 #[test]
 fn a_folder_of_the_server_uses_only_those_before_it() {
     let graph = import_graph::read(&repository().join("gateway/server/src"));
     let place = |module: &str| {
         let folder = module.split("::").next().unwrap_or_default();
-        let place = SERVER_FOLDERS.iter().position(|name| *name == folder);
+        let place = SERVER_FOLDERS.iter().chain(&BORDER).position(|name| *name == folder);
         place.unwrap_or_else(|| panic!("`{module}` is in none of {SERVER_FOLDERS:?}"))
     };
     for (importer, all) in graph.iter().filter(|(module, _)| !module.is_empty()) {

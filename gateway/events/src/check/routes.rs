@@ -1,6 +1,7 @@
 //! Looks up a job's routes in the gateway's policy.
 
-use oncegate_policy::{Guard, Mode, PolicySet, canonical};
+use oncegate_policy::internal::{Guard, PolicySet};
+use oncegate_policy::{Mode, canonical};
 
 use super::findings::Findings;
 use crate::retention::DedupWindow;

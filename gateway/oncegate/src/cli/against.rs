@@ -9,11 +9,10 @@ use http::{Request, Uri, header};
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper_util::rt::TokioIo;
 use oncegate_config::bounded::{self, DATA_BYTES_MAX};
-use oncegate_policy::internal::{Coverage, RouteOutline, parse_match, store_address};
-use oncegate_policy::{Mode, Settings};
-use oncegate_server::epoch::{self, RouteEpoch};
-use oncegate_server::internal::{other_store_note, removed_guards};
-use oncegate_server::{Generation, review_start};
+use oncegate_policy::Mode;
+use oncegate_policy::internal::{Coverage, RouteOutline, Settings, parse_match};
+use oncegate_server::internal::epoch::{self, RouteEpoch};
+use oncegate_server::internal::{Generation, other_store_note, removed_guards, review_start};
 use serde::Deserialize;
 
 use super::failure::Failure;
@@ -77,10 +76,7 @@ pub(super) async fn compare(
             writeln!(out, "  {}", line.text)?;
         }
         let review = epoch::review(&before, after, SystemTime::now());
-        let other_store = other_store_note(
-            (&store_address(&store, before.policy()), &store.namespace),
-            (&store_address(&settings.store, after.policy()), &settings.store.namespace),
-        );
+        let other_store = other_store_note(&store, &settings.store);
         for note in review.accepted()?.into_iter().chain(other_store) {
             writeln!(out, "warning: {note}")?;
         }

@@ -12,7 +12,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use anyhow::Context as _;
 use clap::Args;
 use oncegate_config::terminal::output;
-use oncegate_server::{App, EarlierKeys, Signals, announce};
+use oncegate_server::internal::start;
+use oncegate_server::{EarlierKeys, Signals, announce};
 use tokio_util::sync::CancellationToken;
 
 use super::failure::Failure;
@@ -62,7 +63,7 @@ pub(super) async fn run(demo: Demo) -> Result<(), Failure> {
     let store = format!("embedded:{}", demo.dir.join("store").display());
     let overrides = Overrides { listen: Some(demo.listen), store: Some(store) };
     let (loaded, watched) = load_watched(&policies, overrides)?;
-    let app = App::start(loaded, Some(watched), EarlierKeys::Count).await?;
+    let app = start(loaded, Some(watched), EarlierKeys::Count).await?;
     announce(&app)?;
     let mut out = output();
     print_commands(&mut out, app.address, &policies)?;

@@ -14,8 +14,11 @@ use oncegate_config::terminal::output;
 use oncegate_core::hex;
 use oncegate_plugin_author::captured;
 use oncegate_plugin_host::Resolved;
-use oncegate_policy::{Editions, PolicySet, Route};
-use oncegate_server::explain::{self as server, Explanation, KeyResult, TrackedRequest, masked};
+use oncegate_policy::Editions;
+use oncegate_policy::internal::{PolicySet, Route};
+use oncegate_server::internal::explain::{
+    self as server, Explanation, KeyResult, TrackedRequest, masked,
+};
 
 use super::failure::Failure;
 use super::load::{DEFAULT_FILE, load_all};
@@ -117,7 +120,7 @@ fn print(story: &Explanation, policy: &PolicySet, out: &mut impl Write) -> std::
             "route        {} ({}) -> upstream {}",
             route.operation, route.matcher, route.upstream.name
         )?;
-        if let Some(level) = promise::level(policy, route) {
+        if let Some(level) = promise::level(route) {
             writeln!(out, "promise      {level}")?;
             for condition in promise::conditions(policy, route) {
                 writeln!(out, "             only if {condition}")?;

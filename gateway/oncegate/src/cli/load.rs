@@ -4,8 +4,10 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use oncegate_plugin_author::{user_compile_cache, with_progress};
-use oncegate_policy::{LoadedConfig, Settings, Source, Watcher};
-use oncegate_server::{Generation, WatchedFiles, plugin_host_or_cache};
+use oncegate_policy::internal::{LoadedConfig, Settings};
+use oncegate_policy::{Source, Watcher};
+use oncegate_server::WatchedFiles;
+use oncegate_server::internal::{Generation, plugin_host_or_cache};
 
 use super::failure::Failure;
 

@@ -1,22 +1,21 @@
 //! The two levels of the promise, as `check` and `explain` print them.
 
-use oncegate_policy::internal::{derives_from_content, options};
-use oncegate_policy::{Exception, Mode, PolicySet, Route, ScopeSource, Segment};
+use oncegate_policy::internal::{PolicySet, Route, derives_from_content};
+use oncegate_policy::{Exception, Mode, ScopeSource, Segment};
 
 const AT_MOST_ONCE: &str = "at most once";
 const EXACTLY_ONCE: &str = "exactly once";
 
 /// The level of a route. One that is unguarded, or only watches, has none.
-pub(super) fn level(policy: &PolicySet, route: &Route) -> Option<&'static str> {
+pub(super) fn level(route: &Route) -> Option<&'static str> {
     route.guard.as_ref().filter(|guard| guard.mode != Mode::Shadow)?;
-    Some(if options(policy, route).receipts { EXACTLY_ONCE } else { AT_MOST_ONCE })
+    Some(if route.has_receipts() { EXACTLY_ONCE } else { AT_MOST_ONCE })
 }
 
 /// One line for each level that a route has. Routes without receipts are counted and not named,
 /// because scripts search the output of `check` for an operation to find its row.
 pub(super) fn summary(policy: &PolicySet) -> Vec<String> {
-    let with =
-        |wanted| policy.routes.iter().filter(move |route| level(policy, route) == Some(wanted));
+    let with = |wanted| policy.routes.iter().filter(move |route| level(route) == Some(wanted));
     let named: Vec<String> =
         with(EXACTLY_ONCE).map(|route| format!("`{}`", route.operation)).collect();
     let mut lines = Vec::new();
@@ -37,7 +36,7 @@ pub(super) fn summary(policy: &PolicySet) -> Vec<String> {
 
 /// What exactly once depends on, beside the route's handlers.
 pub(super) fn conditions(policy: &PolicySet, route: &Route) -> Vec<&'static str> {
-    let Some(guard) = route.guard.as_ref().filter(|_| options(policy, route).receipts) else {
+    let Some(guard) = route.guard.as_ref().filter(|guard| guard.receipts) else {
         return Vec::new();
     };
     let all = [
@@ -57,8 +56,7 @@ pub(super) fn conditions(policy: &PolicySet, route: &Route) -> Vec<&'static str>
 pub(super) fn warnings(policy: &PolicySet) -> Vec<String> {
     let is_open =
         |route: &Route| matches!(route.matcher.path.segments().last(), Some(Segment::Rest(_)));
-    let routes =
-        policy.routes.iter().filter(|route| options(policy, route).receipts && is_open(route));
+    let routes = policy.routes.iter().filter(|route| route.has_receipts() && is_open(route));
     let warning = |route: &Route| {
         format!(
             "`{}` has `receipts` for every handler of {}. One that keeps no receipts, writes and then fails \
@@ -73,7 +71,7 @@ pub(super) fn warnings(policy: &PolicySet) -> Vec<String> {
 /// The settings that let a request of this route run twice. A receipt also protects while the store is away.
 pub(super) fn exceptions(policy: &PolicySet, route: &Route) -> Vec<Exception> {
     let mut all = route.exceptions();
-    if options(policy, route).receipts && !has_content_keys(policy, route) {
+    if route.has_receipts() && !has_content_keys(policy, route) {
         all.retain(|exception| !exception.setting.starts_with("on_store_error"));
     }
     all

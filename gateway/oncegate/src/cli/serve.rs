@@ -7,7 +7,8 @@ use std::time::Duration;
 use clap::Args;
 use oncegate_policy::starter::parse_upstream;
 use oncegate_policy::{Edition, Environment, Problem, Problems, Quick, QuickLimits, internal};
-use oncegate_server::{App, EarlierKeys, Interrupted, announce, ask_to_stop};
+use oncegate_server::internal::start;
+use oncegate_server::{EarlierKeys, Interrupted, announce, ask_to_stop};
 
 use super::failure::Failure;
 use super::load::{Overrides, load_watched};
@@ -95,7 +96,7 @@ pub(super) async fn run(serve: Serve) -> Result<(), Failure> {
         tracing::warn!(%warning, "policy");
     }
     let earlier = if serve.forget_earlier_keys { EarlierKeys::Forget } else { EarlierKeys::Count };
-    let app = match log_if_slow(App::start(loaded, watched, earlier)).await {
+    let app = match log_if_slow(start(loaded, watched, earlier)).await {
         Err(error) if error.is::<Interrupted>() => {
             tracing::info!("{error}");
             return Ok(());

@@ -14,9 +14,9 @@ use toml_edit::{Array, DocumentMut, InlineTable, Item, Table, Value};
 use super::edit;
 use crate::guard::{Guard, record_lifetime};
 use crate::key_rule::Overlap;
-use crate::load::generated_policy_set;
+use crate::loader::generated_policy_set;
 use crate::plugin::{Component, FormerComponent, PluginSpec};
-use crate::policy::{PolicySet, Route};
+use crate::policy_set::{PolicySet, Route};
 
 /// How long the replaced policy may go on serving.
 const ROLLOUT_TIME: Duration = Duration::from_secs(24 * 60 * 60);
@@ -86,8 +86,6 @@ fn successors<'a>(old: &'a PolicySet, new: &'a PolicySet) -> Vec<(&'a Route, Opt
     let named = |policy: &'a PolicySet, like: &Route| {
         guarded(policy).find(|it| it.operation == like.operation)
     };
-    let has_receipts =
-        |policy: &PolicySet, route: &Route| policy.options.get(route.guarded_operation()).receipts;
     let mut pairs: Vec<_> = guarded(old).map(|route| (route, named(new, route))).collect();
     for route in guarded(new).filter(|route| named(old, route).is_none()) {
         let method = route.matcher.methods.first().map(|method| method.as_str());
@@ -97,9 +95,9 @@ fn successors<'a>(old: &'a PolicySet, new: &'a PolicySet) -> Vec<(&'a Route, Opt
         else {
             continue;
         };
-        if has_receipts(old, before) && before.matcher == route.matcher {
+        if before.has_receipts() && before.matcher == route.matcher {
             pairs.retain(|(it, successor)| it.operation != before.operation || successor.is_some());
-        } else if !has_receipts(new, route) || method.is_none() {
+        } else if !route.has_receipts() || method.is_none() {
             continue;
         }
         pairs.push((before, Some(route)));
@@ -147,10 +145,7 @@ impl Change<'_> {
         let added = guard.plugins.get(was.plugins.len()..);
         let has_same_key = added.is_some_and(|added| read_headers_alone(self.new, added))
             && (was.plugins.iter().zip(&guard.plugins)).all(|(old, new)| self.is_same(old, new));
-        let old_options = self.old.options.get(route.guarded_operation());
-        let options = self.new.options.get(successor.guarded_operation());
-        let has_same_fingerprint = old_options.comparison(was, &was.fingerprint)
-            == options.comparison(guard, &guard.fingerprint);
+        let has_same_fingerprint = was.fingerprint == guard.fingerprint;
         let is_unchanged = has_same_key && has_same_fingerprint && !is_now_verified && !is_renamed;
         let table = edit::routes(self.old_document)
             .find(|table| is_route_of(table, route.operation.as_str()))

@@ -17,7 +17,7 @@ use super::receipts::{ReceiptHandler, parts_for};
 pub use super::recipe::{RECIPES, Recipe};
 use super::routes::{self, Answers, Joined};
 use super::{edit, overlap};
-use crate::load::{LoadedConfig, load_generated};
+use crate::loader::{LoadedConfig, load_generated};
 
 /// The sections that find or open stored records. With other ones, finished requests would run
 /// again or become unknown.

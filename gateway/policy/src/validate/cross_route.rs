@@ -11,9 +11,8 @@ use crate::auth::{AuthMethod, Authenticator, JwtKeys};
 use crate::guard::Guard;
 use crate::key_rule::Overlap;
 use crate::matcher::{Matcher, RouteMatch};
-use crate::policy::Route;
+use crate::policy_set::Route;
 use crate::route_index::RouteIndex;
-use crate::route_options::RouteOptions;
 use crate::upstream::Upstream;
 
 /// The valid parts of a route, for the checks across routes.
@@ -23,7 +22,6 @@ pub(super) struct CheckedRoute {
     pub(super) guarded: bool,
     pub(super) matcher: Option<At<RouteMatch>>,
     pub(super) route: Option<Route>,
-    pub(super) options: RouteOptions,
 }
 
 impl CheckedRoute {

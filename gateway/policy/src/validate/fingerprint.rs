@@ -3,14 +3,10 @@
 use oncegate_config::reader::Report;
 
 use crate::comparison::BodyComparison;
-use crate::deprecated::fingerprint_rule;
 use crate::document::route::{BodyMode, FingerprintDocument};
 use crate::key_rule::FingerprintRule;
 
-pub(super) fn fingerprint(
-    document: FingerprintDocument,
-    report: &Report,
-) -> (FingerprintRule, BodyComparison) {
+pub(super) fn fingerprint(document: FingerprintDocument, report: &Report) -> FingerprintRule {
     let mode = document.mode.value;
     if let Some(place) = document.ignore.place()
         && document.mode.is_valid()
@@ -28,5 +24,5 @@ pub(super) fn fingerprint(
         BodyMode::Json => BodyComparison::Json { ignore: document.ignore.items() },
         BodyMode::MediaType => BodyComparison::MediaType { ignore: document.ignore.items() },
     };
-    (fingerprint_rule(&body, headers), body)
+    FingerprintRule { body, headers }
 }

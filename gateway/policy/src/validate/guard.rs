@@ -10,12 +10,10 @@ use super::fingerprint::fingerprint;
 use super::references::References;
 use super::settle::settle;
 use super::{kept_cookies, webhooks};
-use crate::comparison::BodyComparisons;
 use crate::document::route::{EXPIRED_STATUS, RouteDocument, ScopeField, SettleDocument};
 use crate::guard::{Guard, Mode};
 use crate::headers::ReplayDrop;
 use crate::key_rule::{Overlap, ScopeSource};
-use crate::route_options::RouteOptions;
 use crate::stream::OnDisconnect;
 
 /// Returns `None` if the scope is missing or invalid.
@@ -25,7 +23,7 @@ pub(super) fn guard(
     upstream_timeout: Option<Duration>,
     references: &References,
     report: &Report,
-) -> Option<(Guard, RouteOptions)> {
+) -> Option<Guard> {
     check_retention(&document, place, report);
     check_answer_within(&document.answer_within, upstream_timeout, report);
     let explicit = webhooks::ExplicitFields {
@@ -37,15 +35,9 @@ pub(super) fn guard(
     let expired = expired.and_then(|after| Some((after.refuse_for.value()?, after.status.value)));
     let (refuse_for, expired_status) = expired.unwrap_or((Duration::ZERO, EXPIRED_STATUS));
     let on_unknown = document.on_unknown.value;
-    let (fingerprint, current) = fingerprint(document.fingerprint.value, report);
-    let options = RouteOptions {
-        receipts: document.receipts.value,
-        only_consecutive: document.only_consecutive.value,
-        keep_undelivered: document.keep_undelivered.value(),
-        scope_fallback: document.scope_fallback.value().map(|name| ScopeSource::Header(name.0)),
-        fingerprint: BodyComparisons { current, ..BodyComparisons::default() },
-    };
-    let longest_retention = retention.max(options.keep_undelivered.unwrap_or_default());
+    let fingerprint = fingerprint(document.fingerprint.value, report);
+    let keep_undelivered = document.keep_undelivered.value();
+    let longest_retention = retention.max(keep_undelivered.unwrap_or_default());
     let guard = Guard {
         plugins: references.plugins(document.key.items(), report),
         missing_key: document.missing_key.value,
@@ -53,8 +45,10 @@ pub(super) fn guard(
         lists_methods: false,
         // Set below, so that an invalid scope does not hide other errors.
         scope: ScopeSource::Shared,
+        scope_fallback: document.scope_fallback.value().map(|name| ScopeSource::Header(name.0)),
         missing_scope: document.missing_scope.value(),
         only_forms: document.only_forms.value,
+        only_consecutive: document.only_consecutive.value,
         // Set by the caller, which has the `match`.
         matches_variants: false,
         fingerprint,
@@ -65,6 +59,7 @@ pub(super) fn guard(
         client_retries_for: document.client_retries_for.value(),
         keep_unknown: (document.keep_unknown.value())
             .map_or(Duration::ZERO, |keep| keep.with_retention(retention)),
+        keep_undelivered,
         keep_key: document.keep_key.value,
         refuse_for,
         expired_status,
@@ -75,6 +70,7 @@ pub(super) fn guard(
         in_flight_status: document.in_flight_status.value,
         settle: settle(document.settle.value(), on_unknown, references, report),
         on_unknown,
+        receipts: document.receipts.value,
         // Set below, because its checks need the scope.
         probe: None,
         on_store_error: document.on_store_error.value,
@@ -107,28 +103,31 @@ pub(super) fn guard(
         let field = place.member("missing_scope", place.origin.clone());
         report.problem(&field, "needs a scope by a header or a cookie, or an authenticator");
     }
-    if options.only_consecutive && scope == ScopeSource::Shared {
+    if guard.only_consecutive && scope == ScopeSource::Shared {
         report.problem(
             &place.member("only_consecutive", place.origin.clone()),
             "needs a scope that tells callers apart: with \"shared\", any client's write between two clicks would let the second one run",
         );
     }
-    if let Some(fallback) = &options.scope_fallback
+    if let Some(fallback) = &guard.scope_fallback
         && (scope.header().is_none() || scope.cookie().is_some() || *fallback == scope)
     {
         let field = place.member("scope_fallback", place.origin.clone());
         report.problem(&field, "needs scope = { header = \"NAME\" } with another header");
     }
     let guard = Guard { scope, ..guard };
-    kept_cookies::warn(&guard, &options, place, references, report);
+    kept_cookies::warn(&guard, place, references, report);
     let probe = super::probe::check(document.probe, &guard, upstream_timeout, references, report);
     Some(match guard.mode {
-        Mode::Enforce => (Guard { probe, ..guard }, options),
+        Mode::Enforce => Guard { probe, ..guard },
         // Shadow mode sends no probes, and never changes or delays a request.
-        Mode::Shadow => (
-            Guard { probe: None, two_phase: false, keep_unknown: Duration::ZERO, ..guard },
-            RouteOptions { receipts: false, ..options },
-        ),
+        Mode::Shadow => Guard {
+            probe: None,
+            two_phase: false,
+            keep_unknown: Duration::ZERO,
+            receipts: false,
+            ..guard
+        },
     })
 }
 

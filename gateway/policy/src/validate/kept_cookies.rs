@@ -8,15 +8,8 @@ use super::references::References;
 use crate::guard::Guard;
 use crate::key_rule::ScopeSource;
 use crate::plugin::{Component, PluginSpec};
-use crate::route_options::RouteOptions;
 
-pub(super) fn warn(
-    guard: &Guard,
-    options: &RouteOptions,
-    route: &Place,
-    references: &References,
-    report: &Report,
-) {
+pub(super) fn warn(guard: &Guard, route: &Place, references: &References, report: &Report) {
     if guard.replay_drop.drops("set-cookie") || !guard.settle.keep {
         return;
     }
@@ -35,7 +28,7 @@ pub(super) fn warn(
     }
     let mut plugins =
         guard.plugins.iter().filter_map(|name| references.plugins.get(name)?.1.as_ref());
-    let ignores_fields = !options.fingerprint.current.ignored().is_empty();
+    let ignores_fields = !guard.fingerprint.body.ignored().is_empty();
     if ignores_fields || plugins.any(compares_only_a_part) {
         report.warn(
             &place,

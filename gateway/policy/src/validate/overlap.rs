@@ -9,18 +9,15 @@ use oncegate_core::{OnUnknown, Operation};
 
 use super::fingerprint::fingerprint;
 use super::references::References;
-use crate::comparison::BodyComparisons;
 use crate::document::route::{OverlapDocument, OverlapField};
 use crate::guard::Guard;
 use crate::key_rule::{KeyRule, OldKeys, Overlap};
 
 /// `operation` and `guard` are the current values. They apply to each field that the overlap omits.
-/// Sets the old mode in `bodies`.
 pub(super) fn check(
     field: Field<OverlapField>,
     operation: &Operation,
     guard: &Guard,
-    bodies: &mut BodyComparisons,
     references: &References,
     report: &Report,
 ) -> Overlap {
@@ -34,7 +31,7 @@ pub(super) fn check(
             Overlap::Forget
         }
         OverlapField::Until(document) => {
-            let old = old_keys(*document, &place, operation, guard, bodies, references, report);
+            let old = old_keys(*document, &place, operation, guard, references, report);
             old.map_or(Overlap::Unsaid, |old| Overlap::Until(Box::new(old)))
         }
     }
@@ -45,7 +42,6 @@ fn old_keys(
     place: &Place,
     operation: &Operation,
     guard: &Guard,
-    bodies: &mut BodyComparisons,
     references: &References,
     report: &Report,
 ) -> Option<OldKeys> {
@@ -66,11 +62,10 @@ fn old_keys(
         }
     };
     let scope = document.scope.given().and_then(|field| references.scope(field, report));
-    let (fingerprint, body) = match document.fingerprint.value() {
+    let fingerprint = match document.fingerprint.value() {
         Some(document) => fingerprint(document, report),
-        None => (guard.fingerprint.clone(), bodies.current.clone()),
+        None => guard.fingerprint.clone(),
     };
-    bodies.old = body;
     let old = OldKeys {
         until,
         operation: document.operation.value().unwrap_or_else(|| operation.clone()),
@@ -84,7 +79,7 @@ fn old_keys(
         scope: &guard.scope,
         fingerprint: &guard.fingerprint,
     };
-    if !broken && old.rule() == now && bodies.old == bodies.current {
+    if !broken && old.rule() == now {
         report.problem(
             place,
             "has no effect, because the route has the same settings. Write what the route had before the change, in `operation`, `key`, `scope` or `fingerprint`. If a plugin itself has changed, define its former version under another name, and write that name in `key`",

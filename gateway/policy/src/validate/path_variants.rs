@@ -11,7 +11,7 @@ use oncegate_config::reader::Report;
 use super::cross_route::{CheckedRoute, share_endpoint};
 use crate::matcher::Matcher;
 use crate::pattern::PathPattern;
-use crate::policy::Route;
+use crate::policy_set::Route;
 use crate::variants::Variants;
 
 /// The variants of a guarded route's path that an unguarded route matches.

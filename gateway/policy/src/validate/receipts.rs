@@ -5,10 +5,9 @@ use oncegate_config::reader::Report;
 use oncegate_core::OnUnknown;
 
 use crate::guard::Guard;
-use crate::route_options::RouteOptions;
 
 /// `place` is the route's.
-pub(super) fn check(guard: &Guard, options: &RouteOptions, place: &Place, report: &Report) {
+pub(super) fn check(guard: &Guard, place: &Place, report: &Report) {
     let conflicts = [
         (
             "on_unknown",
@@ -22,12 +21,11 @@ pub(super) fn check(guard: &Guard, options: &RouteOptions, place: &Place, report
         ),
         (
             "only_consecutive",
-            options.only_consecutive,
+            guard.only_consecutive,
             "must not be set with `receipts`: the upstream could find the receipt of a deliberate repeat, and not run it",
         ),
     ];
-    for (field, _, rule) in
-        conflicts.into_iter().filter(|(_, is_set, _)| options.receipts && *is_set)
+    for (field, _, rule) in conflicts.into_iter().filter(|(_, is_set, _)| guard.receipts && *is_set)
     {
         report.problem(&place.member(field, place.origin.clone()), rule);
     }

@@ -17,7 +17,7 @@ use crate::document::route::{MatchDocument, RouteDocument};
 use crate::matcher::RouteMatch;
 use crate::method::{Method, SAFE_METHODS};
 use crate::pattern::proposal;
-use crate::policy::Route;
+use crate::policy_set::Route;
 
 /// The fields that a route may have without a guard.
 const UNGUARDED_KEYS: &[&str] = &[
@@ -52,16 +52,13 @@ pub(super) fn check(
     let ambiguous_paths = document.ambiguous_paths.value;
     let overlap = take(&mut document.overlap);
     let checked = guarded.then(|| guard(document, &place, upstream_timeout, references, report));
-    let (mut guard, options) = checked.flatten().unzip();
-    let mut options = options.unwrap_or_default();
+    let mut guard = checked.flatten();
     if let (Some(guard), Some(operation)) = (&mut guard, &operation) {
-        let bodies = &mut options.fingerprint;
-        guard.overlap =
-            overlap::check(overlap, &operation.value, guard, bodies, references, report);
+        guard.overlap = overlap::check(overlap, &operation.value, guard, references, report);
         guard.lists_methods = matcher.as_ref().is_some_and(|at| !at.value.methods.is_empty());
         guard.matches_variants = matches_variants;
         verify::check_route(guard, &place, references, report);
-        super::receipts::check(guard, &options, &place, report);
+        super::receipts::check(guard, &place, report);
     }
     // A route with an invalid guard must not become an unguarded one.
     let route = if guarded == guard.is_some()
@@ -81,7 +78,7 @@ pub(super) fn check(
     } else {
         None
     };
-    CheckedRoute { place, operation, guarded, matcher, route, options }
+    CheckedRoute { place, operation, guarded, matcher, route }
 }
 
 /// A route is guarded if it lists plugins. Guard fields without `key` are an error, because the

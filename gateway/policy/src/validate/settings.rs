@@ -12,25 +12,22 @@ use crate::document::settings::{
     AdminDocument, DrainDocument, ListenerDocument, PluginCacheDocument, PluginDownloadsDocument,
     PluginLimitsDocument, ProblemsDocument, RecordingDocument,
 };
+use crate::process_settings::Settings;
 use crate::recording::Recording;
 use crate::settings::{
-    Admin, Drain, PluginCache, PluginDownloads, PluginLimits, ProblemSettings, Secrets, Settings,
+    Admin, Drain, PluginCache, PluginDownloads, PluginLimits, ProblemSettings, Secrets,
 };
-use crate::store_url::PostgresAddress;
 
 /// Reads every section. The second result is `None` if `[secrets]` is invalid, so that references
 /// to secrets are not reported as undefined.
-pub(crate) fn check(
-    figment: &Figment,
-    report: &Report,
-) -> (Settings, Option<Secrets>, Option<PostgresAddress>) {
+pub(crate) fn check(figment: &Figment, report: &Report) -> (Settings, Option<Secrets>) {
     let layers = Layers { figment, report };
     let mut listener: ListenerDocument = layers.section("listener");
     let tls = listener::tls(layers.section("tls"), report);
     let mut overload = layers.section("overload");
     let admin: AdminDocument = layers.section("admin");
     check_addresses(&listener, &admin, report);
-    let (store, postgres) = store::store(layers.section("store"), report);
+    let store = store::store(layers.section("store"), report);
     let drain = drain(&layers.section("drain"));
     let secrets: Option<Secrets> = layers.read("secrets");
     let sealing = store::sealing(layers.section("sealing"), layers.section("sealing_keys"), report);
@@ -53,7 +50,7 @@ pub(crate) fn check(
         problems: problems(layers.section("problems")),
         recording: recording(layers.section("recording")),
     };
-    (settings, secrets, postgres)
+    (settings, secrets)
 }
 
 fn admin(document: AdminDocument, report: &Report) -> Admin {

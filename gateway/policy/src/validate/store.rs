@@ -13,21 +13,18 @@ use oncegate_config::time::format_duration;
 
 use super::references::{path_in, secret_file};
 use crate::document::settings::{SealingDocument, SealingKeysDocument, StoreDocument};
-#[allow(deprecated)]
-use crate::settings::StoreUrl;
-use crate::settings::{Sealing, Store};
-use crate::store_address::combine;
-use crate::store_url::{PostgresAddress, StoreAddress};
+use crate::settings::Sealing;
+use crate::store_settings::{StoreSettings, combine};
+use crate::store_url::StoreAddress;
 
 const SERVER: &str = "Redis or PostgreSQL";
 
-/// Also returns the address of a PostgreSQL, which [`Store`] cannot express.
-pub(crate) fn store(document: StoreDocument, report: &Report) -> (Store, Option<PostgresAddress>) {
+pub(crate) fn store(document: StoreDocument, report: &Report) -> StoreSettings {
     let StoreDocument { url, timeout, wait_replicas, wait_timeout, .. } = &document;
-    let (scheme, postgres) = match &url.value {
-        StoreAddress::Redis(url) => (url.split("://").next().unwrap_or_default(), None),
-        StoreAddress::Embedded(_) => ("embedded", None),
-        StoreAddress::Postgres(address) => ("postgres", Some(address.clone())),
+    let scheme = match &url.value {
+        StoreAddress::Redis(url) => url.split("://").next().unwrap_or_default(),
+        StoreAddress::Embedded(_) => "embedded",
+        StoreAddress::Postgres(_) => "postgres",
     };
     let misplaced = |place: Option<&Place>, fits: bool, kind: &str| {
         if let Some(place) = place.filter(|_| url.is_valid() && !fits) {
@@ -43,7 +40,7 @@ pub(crate) fn store(document: StoreDocument, report: &Report) -> (Store, Option<
     misplaced(document.sentinel_username.place(), has_sentinels, "redis+sentinel://");
     misplaced(document.sentinel_password.place(), has_sentinels, "redis+sentinel://");
     misplaced(document.sentinel_password_file.place(), has_sentinels, "redis+sentinel://");
-    let has_tls = scheme.starts_with("rediss") || postgres.is_some();
+    let has_tls = scheme.starts_with("rediss") || scheme == "postgres";
     misplaced(document.ca_file.place(), has_tls, "rediss:// or PostgreSQL");
     if wait_replicas.value > 0 {
         misplaced(wait_replicas.place(), is_redis, "Redis");
@@ -52,13 +49,12 @@ pub(crate) fn store(document: StoreDocument, report: &Report) -> (Store, Option<
         }
     }
     let url_place = url.place().cloned();
-    let store = Store {
+    let store = StoreSettings {
         timeout: timeout.value,
         compress: document.compress.value,
         wait_replicas: wait_replicas.value,
         wait_timeout: wait_timeout.value,
-        #[allow(deprecated)]
-        url: StoreUrl::of(&document.url.value),
+        address: document.url.value,
         namespace: document.namespace.value.0,
         username: document.username.value(),
         password_file: secret_file(document.password_file, document.password.place(), report),
@@ -75,10 +71,10 @@ pub(crate) fn store(document: StoreDocument, report: &Report) -> (Store, Option<
         allow_volatile: document.allow_volatile.value,
         durable: document.durable.value,
     };
-    if let Some((address, place)) = postgres.as_ref().zip(url_place) {
+    if let (StoreAddress::Postgres(address), Some(place)) = (&store.address, url_place) {
         combine(address, &store).1.into_iter().for_each(|rule| report.problem(&place, rule));
     }
-    (store, postgres)
+    store
 }
 
 fn check_waiting(

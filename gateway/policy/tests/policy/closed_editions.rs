@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use oncegate_core::Meaning;
-use oncegate_policy::{Edition, LoadedConfig, Route};
+use oncegate_policy::Edition;
+use oncegate_policy::internal::{LoadedConfig, Route};
 use serde_json::Value;
 
 use crate::support::{load_valid, policy_with};

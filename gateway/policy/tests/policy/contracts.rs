@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use oncegate_policy::{ProblemForm, Route};
+use oncegate_policy::ProblemForm;
+use oncegate_policy::internal::Route;
 
 use crate::support::{load_valid, policy_with, problems};
 

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use oncegate_policy::{
-    Edition, Environment, InFlight, LoadedConfig, Quick, quick, quick_with_edition,
-};
+use oncegate_policy::internal::LoadedConfig;
+use oncegate_policy::{Edition, Environment, InFlight, Quick, quick, quick_with_edition};
 
 use crate::support::{load_valid, policy_with};
 
@@ -84,7 +83,7 @@ fn a_later_edition_keeps_a_policy_valid_with_its_keys_and_warnings() {
         for (before, after) in first.routes.iter().zip(&second.routes) {
             assert_eq!(before.key_rule(), after.key_rule(), "{policy}");
         }
-        let notes = |policy: oncegate_policy::PolicySet| -> Vec<String> {
+        let notes = |policy: oncegate_policy::internal::PolicySet| -> Vec<String> {
             policy.warnings.into_iter().map(|warning| warning.note).collect()
         };
         assert_eq!(notes(first), notes(second), "{policy}");
@@ -95,7 +94,8 @@ fn a_later_edition_keeps_a_policy_valid_with_its_keys_and_warnings() {
 fn a_gateway_without_a_file_has_the_edition_that_it_is_given() {
     let options = Quick { upstream: "http://127.0.0.1:3000".to_owned(), ..Quick::default() };
     let env = Environment::default();
-    assert_eq!(in_flight(&quick(&options, &env).expect("sound")), [Some(InFlight::Conflict)]);
+    let first = quick(&options, &env).expect("sound");
+    assert_eq!(in_flight(&LoadedConfig::from(&first)), [Some(InFlight::Conflict)]);
     let second = quick_with_edition(&options, Edition::Second, &env).expect("sound");
-    assert_eq!(in_flight(&second), [WAITS]);
+    assert_eq!(in_flight(&LoadedConfig::from(&second)), [WAITS]);
 }

@@ -9,8 +9,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use oncegate_policy::internal::load;
-use oncegate_policy::{Environment, LoadedConfig, Problems, Source};
+use oncegate_policy::internal::{LoadedConfig, load};
+use oncegate_policy::{Environment, Problems, Source};
 
 fn policies(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../policies").join(name)

@@ -1,10 +1,9 @@
-//! The settings that are kept beside the released `Guard` and `Upstream`.
+//! Receipts, deliberate repeats, comparison by media type, and forwarding headers.
 
-use std::fs;
 use std::time::Duration;
 
-use oncegate_policy::internal::{RouteOptions, options, upstream_options};
-use oncegate_policy::{Environment, InFlight, Overlap, PolicySet, Source};
+use oncegate_policy::InFlight;
+use oncegate_policy::internal::{Overlap, PolicySet, upstream_options};
 
 use crate::support::{load_valid, policy_with, problems};
 
@@ -24,17 +23,16 @@ fn assert_refused(policy: &str, rule: &str) {
 fn options_belong_to_their_route_and_not_to_an_unguarded_one_of_the_same_name() {
     let open = "[[route]]\noperation = 'pay'\nmatch = { path = '/open' }\nupstream = 'u'";
     let policy = valid(&format!("only_consecutive = true\nkeep_undelivered = '10m'\n{open}"));
-    let (only_consecutive, keep_undelivered) = (true, Some(10 * MINUTE));
-    let expected = RouteOptions { only_consecutive, keep_undelivered, ..RouteOptions::default() };
-    assert_eq!(*options(&policy, &policy.routes[0]), expected);
-    assert_eq!(*options(&policy, &policy.routes[1]), RouteOptions::default());
+    let guard = policy.guard_of(&policy.routes[1].operation).expect("the first route's");
+    assert_eq!((guard.only_consecutive, guard.keep_undelivered), (true, Some(10 * MINUTE)));
+    assert_eq!(policy.routes[1].guard, None);
 }
 
 #[test]
 fn shadow_mode_asks_for_no_receipts() {
     for (mode, expected) in [("enforce", true), ("shadow", false)] {
         let policy = valid(&format!("receipts = true\nmode = '{mode}'"));
-        assert_eq!(options(&policy, &policy.routes[0]).receipts, expected, "{mode}");
+        assert_eq!(policy.routes[0].has_receipts(), expected, "{mode}");
     }
 }
 
@@ -77,31 +75,11 @@ fn an_overlap_has_a_mode_of_its_own() {
         let route = &policy.routes[0];
         let guard = route.guard.as_ref().expect("a guard");
         let Overlap::Until(old) = &guard.overlap else { panic!("no overlap") };
-        let mode = |rule| options(&policy, route).comparison(guard, rule).body.name();
-        assert_eq!([mode(&guard.fingerprint), mode(&old.fingerprint)], ["media-type", expected]);
+        let modes = [&guard.fingerprint, &old.fingerprint].map(|rule| rule.body.name());
+        assert_eq!(modes, ["media-type", expected]);
+        assert_ne!(route.key_rule(), Some(old.rule()));
     }
     assert_refused(&policy_with(&lines("fingerprint.mode = 'media-type'")), "has no effect");
-}
-
-#[test]
-fn the_released_loaders_refuse_a_mode_that_their_types_cannot_express() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let path = directory.path().join("a.toml");
-    let old = "overlap = { until = '2099-01-01T00:00:00Z', fingerprint.mode = 'media-type' }";
-    for (lines, is_refused) in [
-        ("fingerprint.mode = 'json'", false),
-        ("fingerprint.mode = 'media-type'", true),
-        (old, true),
-    ] {
-        fs::write(&path, policy_with(lines)).expect("written");
-        let source = Source { path: path.clone(), env: Environment::default() };
-        for error in
-            [oncegate_policy::load(&source).err(), oncegate_policy::load_policy_set(&path).err()]
-        {
-            let names_mode = error.map(|problems| problems.to_string().contains("media-type"));
-            assert_eq!(names_mode, is_refused.then_some(true), "{lines}");
-        }
-    }
 }
 
 #[test]

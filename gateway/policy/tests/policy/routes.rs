@@ -1,12 +1,10 @@
 //! The fields of a route: defaults, values and limits.
 
-#![allow(deprecated, reason = "`FingerprintMode` is released, and must still be filled")]
-
 use std::time::Duration;
 
+use oncegate_policy::internal::BodyComparison;
 use oncegate_policy::{
-    FingerprintMode, InFlight, Meaning, MissingKey, Mode, OnPluginError, OnStoreError, OnUnknown,
-    ScopeSource,
+    InFlight, Meaning, MissingKey, Mode, OnPluginError, OnStoreError, OnUnknown, ScopeSource,
 };
 
 use crate::support::{BASE, load_files, load_valid, policy_with, problems};
@@ -20,7 +18,7 @@ fn a_minimal_route_gets_the_documented_defaults() {
     assert_eq!(guard.plugins, ["k"]);
     assert_eq!(guard.missing_key, MissingKey::Reject);
     assert_eq!(guard.scope, ScopeSource::Header("x-api-key".to_owned()));
-    assert_eq!(guard.fingerprint.mode, FingerprintMode::Raw);
+    assert_eq!(guard.fingerprint.body, BodyComparison::Raw);
     assert_eq!(guard.retention, Duration::from_secs(86_400));
     assert_eq!(guard.retention_max, guard.retention);
     assert_eq!(guard.client_retries_for, None);
@@ -71,7 +69,7 @@ mode = "enforce"
     let guard = route.guard.as_ref().expect("guarded");
     assert_eq!(route.upstream_timeout, Duration::from_secs(45));
     assert_eq!(guard.fingerprint.headers, ["x-a", "x-b"]);
-    let FingerprintMode::Json { ignore } = &guard.fingerprint.mode else { panic!("not json") };
+    let BodyComparison::Json { ignore } = &guard.fingerprint.body else { panic!("not json") };
     assert_eq!(ignore[0].steps(), ["sent_at"]);
     assert_eq!(guard.retention_max, Duration::from_secs(72 * 3_600));
     assert_eq!(guard.answer_within, Some(Duration::from_secs(20)));

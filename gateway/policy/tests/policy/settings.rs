@@ -1,10 +1,8 @@
 //! The settings sections, their environment variables and their secrets.
 
-#![allow(deprecated, reason = "the released `StoreUrl` must keep working")]
-
 use std::time::Duration;
 
-use oncegate_policy::StoreUrl;
+use oncegate_policy::internal::StoreAddress;
 
 use crate::support::{BASE, ROUTE, load_valid, policy_with, problems};
 
@@ -100,7 +98,7 @@ namespace = "from-file"
     ];
     let loaded = load_valid(&[("a.toml", &(policy_with("") + settings))], &env);
     let settings = &loaded.settings;
-    assert_eq!(settings.store.url, StoreUrl::Redis("rediss://env:6379".to_owned()));
+    assert_eq!(settings.store.address, StoreAddress::Redis("rediss://env:6379".to_owned()));
     assert_eq!(settings.store.namespace, "from-file");
     assert_eq!(settings.store.timeout, Duration::from_secs(1));
     assert!(settings.store.allow_eviction);

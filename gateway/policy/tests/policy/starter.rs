@@ -1,8 +1,8 @@
 //! The policies that `oncegate init` writes, and the settings that they need.
 
-use oncegate_policy::internal::{RECIPES, Setup, first_policy, needs_caller};
+use oncegate_policy::internal::{LoadedConfig, RECIPES, Setup, first_policy, needs_caller};
 use oncegate_policy::starter::{Api, Caller, Starter, Write, parse_upstream};
-use oncegate_policy::{Edition, Environment, LoadedConfig, PathPattern, Source};
+use oncegate_policy::{Edition, Environment, PathPattern, Source};
 use proptest::prelude::*;
 
 use crate::support::{BASE, ROUTE, load_valid, policy_with, problems};
@@ -149,7 +149,7 @@ fn what_finds_and_opens_records_is_kept_from_the_replaced_file() {
     for api in ["forms", "json"] {
         let policy = replace(api, &dotted).expect("a policy");
         let settings = load_valid(&[("oncegate.toml", &policy.text)], &[]).settings;
-        assert_eq!(settings.store.url.place(), "redis://127.0.0.1:9");
+        assert_eq!(settings.store.address.place(), "redis://127.0.0.1:9");
         assert_eq!(settings.sealing.current.as_deref(), Some("a"));
         assert!(policy.has_secret && policy.text.contains(OLD_KEY) && !policy.text.contains(KEY));
     }
@@ -158,7 +158,7 @@ fn what_finds_and_opens_records_is_kept_from_the_replaced_file() {
     assert!(!policy.text.contains("sealing_keys"), "{}", policy.text);
     let environment = [("ONCEGATE_SEALING_KEYS__FIRST", OLD_KEY)];
     let store = load_valid(&[("oncegate.toml", &policy.text)], &environment).settings.store;
-    assert_eq!((store.url.place().as_str(), store.namespace.as_str()), ("embedded:/new", "n"));
+    assert_eq!((store.address.place().as_str(), store.namespace.as_str()), ("embedded:/new", "n"));
 
     let error =
         replace("forms", &format!("[sealing_keys]\nfirst = '{OLD_KEY}")).err().expect("refused");

@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::Path;
 
-use oncegate_policy::internal::load;
-use oncegate_policy::{LoadedConfig, Problems, Source};
+use oncegate_policy::internal::{LoadedConfig, load};
+use oncegate_policy::{Problems, Source};
 
 /// Writes the files to a temporary directory, and loads it.
 pub(crate) fn load_files(

@@ -18,7 +18,8 @@ use oncegate_core::{
     Timestamp, TombstoneReason, UnknownReason, unhex,
 };
 use oncegate_http::Peer;
-use oncegate_policy::{PolicySet, ReplayDrop};
+use oncegate_policy::ReplayDrop;
+use oncegate_policy::internal::PolicySet;
 use oncegate_store::{Listing, ScanFilter};
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;

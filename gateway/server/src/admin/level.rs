@@ -2,7 +2,8 @@
 
 use std::time::SystemTime;
 
-use oncegate_policy::{Mode, Route, internal};
+use oncegate_policy::Mode;
+use oncegate_policy::internal::Route;
 use serde_json::{Value, json};
 
 use crate::exchange::gateway::Gateway;
@@ -23,9 +24,9 @@ pub(super) enum Level {
 
 impl Level {
     /// `None` for a route that promises nothing: it has no guard, or is in shadow mode.
-    pub(super) fn of(gateway: &Gateway, generation: &Generation, route: &Route) -> Option<Self> {
+    pub(super) fn of(gateway: &Gateway, route: &Route) -> Option<Self> {
         route.guard.as_ref().filter(|guard| guard.mode == Mode::Enforce)?;
-        Some(match internal::options(&generation.policy, route).receipts {
+        Some(match route.has_receipts() {
             false => Self::AtMostOnce,
             true if gateway.fleet.receipts.is_distrusted(&route.operation) => Self::FallenBack,
             true => Self::ExactlyOnce,
@@ -49,7 +50,7 @@ pub(super) fn with_receipts<'a>(
 ) -> Vec<(&'a str, bool)> {
     let mut found = Vec::new();
     for route in &generation.policy.routes {
-        match Level::of(gateway, generation, route) {
+        match Level::of(gateway, route) {
             Some(Level::ExactlyOnce) => found.push((route.operation.as_str(), false)),
             Some(Level::FallenBack) => found.push((route.operation.as_str(), true)),
             Some(Level::AtMostOnce) | None => {}

@@ -10,10 +10,10 @@ use axum::Json;
 use axum::extract::{RawQuery, State};
 use oncegate_config::reader::Measured;
 use oncegate_config::size::Size;
-use oncegate_policy::internal::{self, RouteOptions};
+use oncegate_policy::internal::{Guard, Route};
 use oncegate_policy::{
-    Guard, InFlight, Meaning, MissingKey, OnPluginError, OnStoreError, OnUnknown, Route,
-    SettleTable, StreamedAnswers,
+    InFlight, Meaning, MissingKey, OnPluginError, OnStoreError, OnUnknown, SettleTable,
+    StreamedAnswers,
 };
 use serde_json::{Value, json};
 
@@ -41,11 +41,7 @@ pub(super) async fn list(
         .filter(|route| operation.as_deref().is_none_or(|name| name == route.operation.as_str()))
         .map(|route| {
             let mut shown = route_json(route);
-            shown["level"] = Level::of(&gateway, &generation, route).map(Level::as_str).into();
-            if let Some(guard) = &route.guard {
-                let options = internal::options(&generation.policy, route);
-                add_options(&mut shown["settings"], guard, options);
-            }
+            shown["level"] = Level::of(&gateway, route).map(Level::as_str).into();
             shown
         })
         .collect();
@@ -99,7 +95,7 @@ fn settings_json(guard: &Guard) -> Value {
             "tries": probe.tries,
         })
     });
-    json!({
+    let mut settings = json!({
         "mode": mode_name(guard.mode),
         "key": guard.plugins,
         "missing_key": action(guard.missing_key == MissingKey::Forward),
@@ -127,18 +123,15 @@ fn settings_json(guard: &Guard) -> Value {
         "max_body": Size(guard.max_body).spelled(),
         "max_answer": Size(guard.max_answer).spelled(),
         "stream.answers": streamed,
-    })
-}
-
-fn add_options(settings: &mut Value, guard: &Guard, options: &RouteOptions) {
-    let comparison = options.comparison(guard, &guard.fingerprint);
-    settings["fingerprint"] = describe_comparison(comparison).into();
-    settings["receipts"] = options.receipts.into();
-    settings["only_consecutive"] = options.only_consecutive.into();
-    settings["keep_undelivered"] = options.keep_undelivered.map(|span| span.spelled()).into();
-    if let Some(fallback) = &options.scope_fallback {
+        "fingerprint": describe_comparison(&guard.fingerprint),
+        "receipts": guard.receipts,
+        "only_consecutive": guard.only_consecutive,
+        "keep_undelivered": guard.keep_undelivered.map(|span| span.spelled()),
+    });
+    if let Some(fallback) = &guard.scope_fallback {
         settings["scope_fallback"] = fallback.header().into();
     }
+    settings
 }
 
 /// What each status of the upstream means by itself, as ranges: `[[200, 306], [309, 400], …]`.

@@ -45,7 +45,7 @@ pub(super) async fn show(State(gateway): State<Arc<Gateway>>) -> Json<Value> {
                 "upstream": route.upstream.name,
                 "guarded": route.guard.is_some(),
                 "mode": route.guard.as_ref().map(|guard| mode_name(guard.mode)),
-                "level": Level::of(&gateway, &generation, route).map(Level::as_str),
+                "level": Level::of(&gateway, route).map(Level::as_str),
                 "epoch": &epoch,
                 "epoch_digest": epoch.as_ref().map(|epoch| epoch.digest()),
                 "overlap": overlap,

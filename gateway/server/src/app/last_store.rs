@@ -14,8 +14,7 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use oncegate_config::bounded;
-use oncegate_policy::internal::{StoreAddress, is_embedded_store};
-use oncegate_policy::settings;
+use oncegate_policy::internal::{StoreAddress, StoreSettings, is_embedded_store};
 use oncegate_store::internal::TableCreation;
 use tokio::runtime::Handle;
 
@@ -26,17 +25,18 @@ const FILE_BYTES_MAX: u64 = 8 << 10;
 /// Opens the store of a gateway that starts, with a warning if its records may be elsewhere. `policy` is the
 /// served file or directory.
 pub(super) async fn find_store(
-    (settings, address): (&settings::Store, &StoreAddress),
+    settings: &StoreSettings,
     policy: Option<&Path>,
     cores: &[Handle],
 ) -> anyhow::Result<(OpenStore, Option<String>)> {
-    let relative = match address {
+    let relative = match &settings.address {
         StoreAddress::Embedded(path) => Some(path.as_path()).filter(|path| path.is_relative()),
         StoreAddress::Redis(_) | StoreAddress::Postgres(_) => None,
     };
     let last = policy.and_then(LastStore::of);
-    if let Some(own) = last.as_ref().and_then(|last| last.near_policy(relative?)) {
-        match open_store((settings, &own), TableCreation::UnlessElsewhere, cores).await {
+    if let Some(address) = last.as_ref().and_then(|last| last.near_policy(relative?)) {
+        let own = StoreSettings { address, ..settings.clone() };
+        match open_store(&own, TableCreation::UnlessElsewhere, cores).await {
             Ok(opened) => return Ok((opened, None)),
             // Another gateway may have it open, or it may be another user's.
             Err(error) => tracing::warn!(
@@ -45,7 +45,7 @@ pub(super) async fn find_store(
             ),
         }
     }
-    let opened = open_store((settings, address), TableCreation::UnlessElsewhere, cores).await?;
+    let opened = open_store(settings, TableCreation::UnlessElsewhere, cores).await?;
     let warning = match &last {
         Some(last) => last.review(relative, &opened),
         None => without_file(relative, &opened),

@@ -1,15 +1,14 @@
 //! Opens a store in PostgreSQL.
 
 use anyhow::{Context as _, bail};
-use oncegate_policy::internal::{PostgresAddress, postgres_database};
-use oncegate_policy::settings;
+use oncegate_policy::internal::{PostgresAddress, StoreSettings, postgres_database};
 use oncegate_store::internal::{PostgresConfig, PostgresStore, TableCreation};
 use oncegate_store::{Clock, Store as _};
 
 /// Fails if the table is missing and this user may not create it. The error then has the SQL for it.
 pub(super) async fn open(
     address: &PostgresAddress,
-    store: &settings::Store,
+    store: &StoreSettings,
     creation: TableCreation,
 ) -> anyhow::Result<PostgresStore> {
     let config = PostgresConfig {

@@ -12,9 +12,10 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use oncegate_core::internal::backoff::Backoff;
+use oncegate_http::internal::adopt;
 use oncegate_plugin_host::Host;
-use oncegate_policy::internal::{GuardedWrites, StoreAddress, store_address};
-use oncegate_policy::{LoadedConfig, Settings, Source, Watcher};
+use oncegate_policy::internal::{GuardedWrites, LoadedConfig, Settings};
+use oncegate_policy::{Source, Watcher};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
@@ -52,7 +53,6 @@ pub(crate) struct Reloader {
     host: Host,
     /// The settings of the start.
     settings: Settings,
-    store: StoreAddress,
     watched: WatchedFiles,
     /// Reloads requested through the admin API.
     requests: mpsc::Receiver<oneshot::Sender<ReloadReport>>,
@@ -112,10 +112,8 @@ impl Reloader {
         let (reloads, requests) = mpsc::channel(1);
         // This is the only call of `set`, so it cannot fail.
         let _ = gateway.reloads.set(reloads);
-        let store = store_address(&settings.store, &gateway.generation.load().policy);
         let (latest, gateway) = (gateway.generation.load().number, Arc::clone(gateway));
         Self {
-            store,
             gateway,
             host,
             settings: settings.clone(),
@@ -196,15 +194,8 @@ impl Reloader {
                 return ReloadResult::Done(self.reject("reading the policies failed".to_owned()));
             }
         };
-        let mut needs_restart = self.settings.needs_restart(&loaded.settings);
-        let store = store_address(&loaded.settings.store, &loaded.policy);
-        if store != self.store && !needs_restart.contains(&"store") {
-            needs_restart.push("store");
-        }
-        let store_note = other_store_note(
-            (&self.store, &self.settings.store.namespace),
-            (&store, &loaded.settings.store.namespace),
-        );
+        let needs_restart = self.settings.needs_restart(&loaded.settings);
+        let store_note = other_store_note(&self.settings.store, &loaded.settings.store);
         // Keep secrets and namespace. New ones would change keys or fingerprints, so a retry across the
         // reload would run again or be refused.
         loaded.settings.secrets = self.settings.secrets.clone();
@@ -339,7 +330,7 @@ impl Reloader {
         if old.routes != new.routes || old.plugins != new.plugins {
             self.gateway.misuse_detector.missed_retries.clear();
         }
-        self.gateway.upstream.adopt(&generation.policy);
+        adopt(&self.gateway.upstream, &generation.policy);
         let generation = Arc::new(generation);
         let running = self.rollback_watch.take();
         self.rollback_watch = Some(RollbackWatch::begin(running, serving, Arc::clone(&generation)));
@@ -377,7 +368,7 @@ impl Reloader {
                     "generation {} was taken back, generation {} serves again: {why}",
                     serving.number, good.number
                 );
-                self.gateway.upstream.adopt(&good.policy);
+                adopt(&self.gateway.upstream, &good.policy);
                 self.gateway.generation.store(good);
                 self.gateway.fleet.membership.changed.notify_one();
                 tracing::error!(error, "new policies rolled back");

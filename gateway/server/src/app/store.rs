@@ -6,10 +6,8 @@ use std::time::{Duration, SystemTime};
 use anyhow::Context as _;
 use oncegate_config::bounded::{self, DOCUMENT_BYTES_MAX};
 use oncegate_config::secret::read_secret_file;
-use oncegate_policy::internal::{
-    StoreAddress, is_embedded_store, released_store_address, store_address,
-};
-use oncegate_policy::{Sealing, Secret, Settings, settings};
+use oncegate_policy::internal::{Settings, StoreAddress, StoreSettings, is_embedded_store};
+use oncegate_policy::{Sealing, Secret};
 use oncegate_store::internal::TableCreation;
 use oncegate_store::{
     EmbeddedOptions, EmbeddedStore, Health, Keyring, KeyringError, RawStore, RedisConfig,
@@ -47,14 +45,14 @@ pub(super) struct OpenStore {
 
 /// Opens the configured store.
 pub(super) async fn open_store(
-    (store, address): (&settings::Store, &StoreAddress),
+    store: &StoreSettings,
     creation: TableCreation,
     cores: &[Handle],
 ) -> anyhow::Result<OpenStore> {
     let credential_files = CredentialFiles::default();
-    let place = address.place();
+    let place = store.address.place();
     tracing::info!(store = place, "records are kept here");
-    match address {
+    match &store.address {
         StoreAddress::Embedded(path) => {
             let is_new = !is_embedded_store(path);
             let opened = EmbeddedStore::open(path, EmbeddedOptions::default()).await;
@@ -137,20 +135,11 @@ fn report(health: &Health) {
     }
 }
 
-/// Opens a store for `oncegate store`.
-pub async fn open_side(settings: &settings::Store) -> anyhow::Result<moving::Side> {
-    open_any_side(settings, &released_store_address(settings), true).await
-}
-
-/// As [`open_side`], for any store. A PostgreSQL gets its table only with `creates`.
-pub async fn open_any_side(
-    settings: &settings::Store,
-    address: &StoreAddress,
-    creates: bool,
-) -> anyhow::Result<moving::Side> {
+/// Opens a store for `oncegate store`. A PostgreSQL gets its table only with `creates`.
+pub async fn open_side(settings: &StoreSettings, creates: bool) -> anyhow::Result<moving::Side> {
     let creation = if creates { TableCreation::Always } else { TableCreation::Never };
-    let OpenStore { store, embedded, .. } = open_store((settings, address), creation, &[]).await?;
-    let (place, namespace) = (address.place(), settings.namespace.clone());
+    let OpenStore { store, embedded, .. } = open_store(settings, creation, &[]).await?;
+    let (place, namespace) = (settings.address.place(), settings.namespace.clone());
     let metered = MeteredStore::new(store.clone(), &Metrics::new());
     Ok(moving::Side { store, metered, place, namespace, is_shared: embedded.is_none() })
 }
@@ -161,13 +150,11 @@ pub async fn review_start(
     after: &Generation,
     settings: &Settings,
 ) -> anyhow::Result<Option<Review>> {
-    let address = store_address(&settings.store, &after.policy);
     // If this created the store, the next start would not say that it is new.
-    if matches!(&address, StoreAddress::Embedded(path) if !path.exists()) {
+    if matches!(&settings.store.address, StoreAddress::Embedded(path) if !path.exists()) {
         return Ok(None);
     }
-    let opened =
-        open_store((&settings.store, &address), TableCreation::UnlessElsewhere, &[]).await?;
+    let opened = open_store(&settings.store, TableCreation::UnlessElsewhere, &[]).await?;
     let store = MeteredStore::new(opened.store, &Metrics::new());
     let health = store.health();
     anyhow::ensure!(health.ready, "it is not ready: {}", health.problem.unwrap_or_default());

@@ -14,7 +14,8 @@ use std::{io, thread};
 
 use oncegate_config::reader::Measured;
 use oncegate_config::size::Size;
-use oncegate_policy::{ControlGroup, Settings};
+use oncegate_policy::ControlGroup;
+use oncegate_policy::internal::Settings;
 use tokio::runtime::{Builder, Handle};
 
 /// With less memory, `overload.fit_memory` is needed to bound the answers of running operations.

@@ -17,7 +17,8 @@ use oncegate_core::UnknownReason;
 use oncegate_http::listener::{ConnectionMetrics, HeadLimit, LastAnswer, Refusal, RefusalHandler};
 use oncegate_http::upstream::Unreachable;
 use oncegate_plugin_host::{DeriveError, GatewayRefusal, Refusal as PluginRefusal};
-use oncegate_policy::{ProblemSettings, Route};
+use oncegate_policy::ProblemSettings;
+use oncegate_policy::internal::Route;
 
 use self::form::ProblemFields;
 pub(crate) use self::retry::Retry;

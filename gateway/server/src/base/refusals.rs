@@ -9,9 +9,8 @@ use std::time::Duration;
 use http::HeaderMap;
 use oncegate_core::UnknownReason;
 use oncegate_http::upstream::Unreachable;
-use oncegate_policy::{
-    Guard, MissingKey, OnPluginError, OnStoreError, Route, ScopeSource, Settings,
-};
+use oncegate_policy::internal::{Guard, Route, Settings};
+use oncegate_policy::{MissingKey, OnPluginError, OnStoreError, ScopeSource};
 
 use super::problem::Problem;
 

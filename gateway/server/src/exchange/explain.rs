@@ -10,8 +10,8 @@ use oncegate_core::{Fingerprint, Identity, Key};
 use oncegate_plugin_host::{
     self as plugin_host, Decision, DeriveError, KeySource, Part, Resolved, Tracking,
 };
-use oncegate_policy::internal::{BodyComparison, options};
-use oncegate_policy::{Guard, Route, ScopeSource};
+use oncegate_policy::ScopeSource;
+use oncegate_policy::internal::{BodyComparison, Guard, Route};
 
 use super::body::view_of;
 use super::keys::identity::{
@@ -255,7 +255,7 @@ fn track(
         Err(why) => return KeyResult::Untracked(why.to_string()),
     };
     let Derivation { key, identity, .. } = derivation;
-    let comparison = options(&generation.policy, route).comparison(guard, rule.fingerprint);
+    let comparison = rule.fingerprint;
     let parts = match compared_parts(comparison, output, guard.max_body, Compat::Current) {
         Ok(parts) => parts,
         Err(why) => return KeyResult::Untracked(format!("a part does not resolve: {why}")),
@@ -305,18 +305,6 @@ pub fn masked(secret: &str) -> String {
         n => format!("{visible}**** ({n} characters)"),
     }
 }
-
-/// The former name of [`Explanation`].
-#[deprecated(since = "0.3.0", note = "renamed to `Explanation`")]
-pub type Story = Explanation;
-
-/// The former name of [`KeyResult`].
-#[deprecated(since = "0.3.0", note = "renamed to `KeyResult`")]
-pub type Ending = KeyResult;
-
-/// The former name of [`TrackedRequest`].
-#[deprecated(since = "0.3.0", note = "renamed to `TrackedRequest`")]
-pub type Tracked = TrackedRequest;
 
 #[cfg(test)]
 mod tests {

@@ -8,10 +8,11 @@ use std::time::SystemTime;
 use arc_swap::ArcSwap;
 use ipnet::IpNet;
 use oncegate_core::Operation;
+use oncegate_http::internal::adopt;
 use oncegate_http::upstream::UpstreamClient;
 use oncegate_plugin_host::DeriveError;
-use oncegate_policy::internal::{StoreAddress, store_address};
-use oncegate_policy::{ProblemSettings, Settings};
+use oncegate_policy::ProblemSettings;
+use oncegate_policy::internal::{Settings, StoreAddress};
 use oncegate_store::Store;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
@@ -133,8 +134,8 @@ impl Gateway {
         let metrics = Arc::new(Metrics::with_steps(settings.admin.steps_by_operation));
         metrics.generation.set(generation.number);
         let upstream = UpstreamClient::default();
-        upstream.adopt(&generation.policy);
-        let address = store_address(&settings.store, &generation.policy);
+        adopt(&upstream, &generation.policy);
+        let address = &settings.store.address;
         let handle = Handle {
             id: format!("{:016x}", rand::random::<u64>()),
             store: Arc::new(MeteredStore::new(store, &metrics)),

@@ -5,7 +5,8 @@
 pub(super) mod cors;
 
 use http::{HeaderMap, HeaderName, HeaderValue, header};
-use oncegate_policy::{ProblemForm, Route};
+use oncegate_policy::ProblemForm;
+use oncegate_policy::internal::Route;
 
 use super::gateway::Gateway;
 use super::request::protocol::{self, Rpc};

@@ -202,7 +202,7 @@ async fn finish(
 /// they deliver it.
 async fn keep_undelivered(keyed: &Keyed, permit: &mut Dispatched, retention: Duration) {
     let mut delivery = Delivery::None;
-    let kept = keyed.buffered.context.options().keep_undelivered;
+    let kept = keyed.buffered.context.guard().keep_undelivered;
     if let Some(kept) = kept.filter(|kept| *kept > retention) {
         permit.keep_at_least(kept);
         delivery = Delivery::Postponed { retention, kept };

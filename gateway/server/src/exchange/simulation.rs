@@ -525,7 +525,7 @@ struct Node {
 /// What all seeds share.
 struct Fixture {
     generation: Arc<Generation>,
-    settings: oncegate_policy::Settings,
+    settings: oncegate_policy::internal::Settings,
     /// How many retries have joined a stream, and read it to its end.
     joined: AtomicUsize,
     /// How many keys ran after a probe had freed them.
@@ -541,7 +541,7 @@ impl Fixture {
         let path = dir.path().join("policy.toml");
         std::fs::write(&path, ROUTES).expect("written");
         let source = Source { path, env: Environment::default() };
-        let loaded = oncegate_policy::load(&source).expect("a policy");
+        let loaded = oncegate_policy::internal::load(&source).expect("a policy");
         let settings = loaded.settings.clone();
         let host = Host::new(Limits::default()).expect("an engine");
         let generation = runtime.block_on(Generation::build(1, &host, loaded));

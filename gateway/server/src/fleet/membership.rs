@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
-use oncegate_policy::Settings;
+use oncegate_policy::internal::Settings;
 use oncegate_store::Error;
 use tokio::sync::{Mutex, Notify};
 use tokio_util::sync::CancellationToken;

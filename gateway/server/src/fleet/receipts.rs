@@ -14,8 +14,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use oncegate_core::{Fence, Operation, Timestamp};
-use oncegate_policy::internal::options;
-use oncegate_policy::{PolicySet, Route};
+use oncegate_policy::internal::{PolicySet, Route};
 use oncegate_store::Error;
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
@@ -83,15 +82,9 @@ impl ReceiptTrust {
         self.handle.generation.load_full()
     }
 
-    /// Whether `route` sends a request again that went with a receipt, under this operation and fence.
-    pub(crate) fn may_resend(
-        &self,
-        today: &PolicySet,
-        route: &Route,
-        sent_as: &Operation,
-        fence: Fence,
-    ) -> bool {
-        is_after(fence, self.resends_since(today, route, sent_as))
+    /// Whether today's `route` sends a request again that went with a receipt, under this operation and fence.
+    pub(crate) fn may_resend(&self, route: &Route, sent_as: &Operation, fence: Fence) -> bool {
+        is_after(fence, self.resends_since(route, sent_as))
     }
 
     /// The same for records. A record does not name its route, so all routes that may find it must agree.
@@ -101,7 +94,7 @@ impl ReceiptTrust {
         if with_receipts(&today.policy).next().is_some() {
             for route in guarded(&today.policy) {
                 for sent_as in operations_of(route) {
-                    let since = self.resends_since(&today.policy, route, sent_as);
+                    let since = self.resends_since(route, sent_as);
                     let agreed = marks.entry(owner::receipt_mark_of(sent_as)).or_insert(since);
                     *agreed = since.and(*agreed);
                 }
@@ -112,13 +105,8 @@ impl ReceiptTrust {
 
     /// **The one rule for sending a request again:** today's route has receipts, it makes the same receipt, and
     /// receipts have been believed since the request was reserved. Returns that time.
-    fn resends_since(
-        &self,
-        today: &PolicySet,
-        route: &Route,
-        sent_as: &Operation,
-    ) -> Option<Timestamp> {
-        let is_covered = options(today, route).receipts
+    fn resends_since(&self, route: &Route, sent_as: &Operation) -> Option<Timestamp> {
+        let is_covered = route.has_receipts()
             && operations_of(route).any(|operation| operation == sent_as)
             && !self.is_distrusted(&route.operation);
         self.trusted_since(sent_as).filter(|_| is_covered)
@@ -239,11 +227,11 @@ fn merge(into: &mut Findings, other: &Findings) {
 }
 
 fn with_receipts(policy: &PolicySet) -> impl Iterator<Item = &Route> {
-    guarded(policy).filter(|route| options(policy, route).receipts)
+    guarded(policy).filter(|route| route.has_receipts())
 }
 
 fn without_receipts(policy: &PolicySet) -> impl Iterator<Item = &Route> {
-    guarded(policy).filter(|route| !options(policy, route).receipts)
+    guarded(policy).filter(|route| !route.has_receipts())
 }
 
 fn guarded(policy: &PolicySet) -> impl Iterator<Item = &Route> {

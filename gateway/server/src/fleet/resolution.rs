@@ -87,8 +87,7 @@ pub(crate) fn rules_of(generation: &Generation, operation: &str) -> Rules {
         rules.upstream_timeout = rules.upstream_timeout.max(Some(route.upstream_timeout));
         rules.probe_after = rules.probe_after.max(guard.probe.as_ref().map(|probe| probe.after));
         rules.forwards_keys |= guard.forward_as.is_some();
-        rules.repeats_unknown |= guard.on_unknown == OnUnknown::Retry
-            || oncegate_policy::internal::options(&generation.policy, route).receipts;
+        rules.repeats_unknown |= guard.on_unknown == OnUnknown::Retry || guard.receipts;
     }
     rules
 }

@@ -22,9 +22,9 @@ use http::HeaderValue;
 use http::request::Parts;
 use oncegate_http::Peer;
 use oncegate_http::upstream::UpstreamClient;
+use oncegate_policy::JsonPointer;
 use oncegate_policy::auth::{self as policy, AuthMethod};
-use oncegate_policy::internal::principal_field;
-use oncegate_policy::{JsonPointer, PolicySet};
+use oncegate_policy::internal::{PolicySet, principal_field};
 
 use crate::base::problem::Problem;
 

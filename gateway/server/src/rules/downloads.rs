@@ -10,8 +10,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
-use oncegate_policy::internal::PluginCode;
-use oncegate_policy::{LoadedConfig, PluginSpec, Problem, Problems, Settings};
+use oncegate_policy::internal::{LoadedConfig, PluginCode, Settings};
+use oncegate_policy::{PluginSpec, Problem, Problems};
 use oncegate_registry::{Address, Cache, Download, Downloader, Options, user_cache_directory};
 
 /// How many components are downloaded at a time.

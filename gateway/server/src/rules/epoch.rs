@@ -19,8 +19,8 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use oncegate_core::hex;
-use oncegate_policy::internal::{Comparison, options};
-use oncegate_policy::{Guard, KeyRule, OldKeys, Overlap, Route, ScopeSource};
+use oncegate_policy::ScopeSource;
+use oncegate_policy::internal::{FingerprintRule, Guard, KeyRule, OldKeys, Overlap, Route};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -99,8 +99,7 @@ impl Epoch {
             path.or(&visible_params(&before), visible_params(&before));
             secrets.or(&generation.secrets_mark(before.has_file()), own_secret.clone());
         }
-        let comparison = options(&generation.policy, route).comparison(guard, rule.fingerprint);
-        let fingerprint = describe_comparison(comparison);
+        let fingerprint = describe_comparison(rule.fingerprint);
         let versioned = format!("{fingerprint}, v{FINGERPRINT_PLAIN}");
         let parts = [
             ("namespace", part(generation.namespace.clone())),
@@ -247,7 +246,7 @@ pub fn describe_scope(scope: &ScopeSource) -> String {
 }
 
 /// The text is part of epochs, so it never changes for a released mode.
-pub(crate) fn describe_comparison(rule: Comparison<'_>) -> String {
+pub(crate) fn describe_comparison(rule: &FingerprintRule) -> String {
     let pointers: Vec<&str> = rule.body.ignored().iter().map(|at| at.as_str()).collect();
     let mode = match pointers.is_empty() {
         true => rule.body.name().to_owned(),
@@ -375,16 +374,4 @@ pub fn differences(before: &[RouteEpoch], after: &Generation) -> Vec<Difference>
         line(format!("{}: no longer guarded", gone.operation), false);
     }
     lines
-}
-
-/// The former name of [`describe_scope`].
-#[deprecated(since = "0.3.0", note = "renamed to `describe_scope`")]
-pub fn scope_words(scope: &ScopeSource) -> String {
-    describe_scope(scope)
-}
-
-/// The former name of [`ended_overlaps`].
-#[deprecated(since = "0.3.0", note = "renamed to `ended_overlaps`")]
-pub fn ended(generation: &Generation, now: SystemTime) -> Vec<String> {
-    ended_overlaps(generation, now)
 }

@@ -10,12 +10,9 @@ use bytes::Bytes;
 use oncegate_config::bounded::COMPONENT_BYTES_MAX;
 use oncegate_http::upstream::check;
 use oncegate_plugin_host::{Host, LoadError, Plugin, PluginSource, Wasi};
-use oncegate_policy::internal::{Coverage, PluginCode};
+use oncegate_policy::internal::{Coverage, Guard, LoadedConfig, PluginCode, PolicySet, Route};
 use oncegate_policy::settings::{FormerFingerprintSecret, Secrets};
-use oncegate_policy::{
-    Guard, LoadedConfig, PluginSpec, PolicySet, Problem, Problems, Recording, Route,
-    reads_webhook_ids,
-};
+use oncegate_policy::{PluginSpec, Problem, Problems, Recording, reads_webhook_ids};
 
 use super::auth::Authenticator;
 use super::auth::webhook::Verifier;

@@ -1,14 +1,15 @@
 //! The plugin host with the limits of the settings.
 
 use oncegate_plugin_host::{CompileCache, Host, Limits, LoadError};
-use oncegate_policy::{PluginCache, Settings};
+use oncegate_policy::PluginCache;
+use oncegate_policy::internal::Settings;
 
 /// One host for the whole process: compiled plugins are shared by every generation.
-pub fn host(settings: &Settings) -> Result<Host, LoadError> {
+pub(crate) fn host(settings: &Settings) -> Result<Host, LoadError> {
     host_or_cache(settings, || None)
 }
 
-/// Like [`host`]. `elsewhere` gives the compile cache if the settings name none.
+/// Like `host`. `elsewhere` gives the compile cache if the settings name none.
 pub fn host_or_cache(
     settings: &Settings,
     elsewhere: impl FnOnce() -> Option<CompileCache>,

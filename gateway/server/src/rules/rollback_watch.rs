@@ -13,7 +13,8 @@ use std::time::Duration;
 
 use http::uri::Authority;
 use oncegate_plugin_host::{Decision, FailedCall, Health, Request};
-use oncegate_policy::{Guard, MatchedRoute, ScopeSource};
+use oncegate_policy::ScopeSource;
+use oncegate_policy::internal::{Guard, MatchedRoute};
 use tokio::time::Instant;
 
 use super::generation::Generation;

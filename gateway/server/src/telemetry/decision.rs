@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 
 use http::Method;
 use oncegate_core::Identity;
-use oncegate_policy::Route;
+use oncegate_policy::internal::Route;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 

@@ -21,7 +21,7 @@ use std::time::Duration;
 use http::request::Parts;
 use oncegate_http::listener::{ConnectionMetrics, Refusals};
 use oncegate_http::upstream::EndpointState;
-use oncegate_policy::Route;
+use oncegate_policy::internal::Route;
 use oncegate_policy::policy::SAFE_METHODS;
 use oncegate_store::LedgerPage;
 use prometheus_client::encoding::text::{encode_eof, encode_registry};

@@ -7,8 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use oncegate_policy::Mode;
 use oncegate_policy::auth::AuthMethod;
-use oncegate_policy::{Guard, Mode, PolicySet, Route};
+use oncegate_policy::internal::{Guard, PolicySet, Route};
 use parking_lot::Mutex;
 
 use super::decision::Decision;

@@ -6,9 +6,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
 use oncegate_config::terminal::print_stderr;
-use oncegate_policy::internal::{FirstPolicy, needs_caller, options};
+use oncegate_policy::internal::{FirstPolicy, Guard, PolicySet, Route, needs_caller};
 use oncegate_policy::starter::Starter;
-use oncegate_policy::{AuthMethod, Component, Guard, Mode, PolicySet, Route};
+use oncegate_policy::{AuthMethod, Component, Mode};
 use serde_json::Value;
 
 use crate::cli::promise;
@@ -100,7 +100,7 @@ pub(super) fn print(
         )?,
     }
     writeln!(out, "\nThen send your clients to {listen} instead of {}.", starter.upstream)?;
-    if routes.routes.iter().any(|route| options(routes, route).receipts) {
+    if routes.routes.iter().any(|route| route.has_receipts()) {
         writeln!(out)?;
         for line in promise::summary(routes) {
             writeln!(out, "promise: {line}")?;
@@ -111,7 +111,7 @@ pub(super) fn print(
     }
     let advice = if starter.operations.is_some() {
         "The routes are in shadow mode. After some traffic, run `oncegate shadow report`."
-    } else if routes.routes.iter().any(|route| options(routes, route).receipts) {
+    } else if routes.routes.iter().any(|route| route.has_receipts()) {
         "For \"exactly once\", your application must keep receipts: docs/guide/receipts.md shows how."
     } else {
         "\nAfter a crash, a gateway cannot know whether a request ran. An application that keeps receipts\n\

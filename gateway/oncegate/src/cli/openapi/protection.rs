@@ -9,8 +9,9 @@ use http::{HeaderName, HeaderValue};
 use oncegate_config::time::format_duration;
 use oncegate_openapi::{Header, Protection, Refusal, RequestHeader};
 use oncegate_plugin_host::Plugin;
-use oncegate_policy::{Component, Guard, MissingKey, Mode, PolicySet, Route, Settings};
-use oncegate_server::refusals::{self, SampleRefusal};
+use oncegate_policy::internal::{Guard, PolicySet, Route, Settings};
+use oncegate_policy::{Component, MissingKey, Mode};
+use oncegate_server::internal::refusals::{self, SampleRefusal};
 
 const STATUS: (&str, &str) = (
     "Idempotency-Status",

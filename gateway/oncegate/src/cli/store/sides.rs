@@ -3,8 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use oncegate_policy::internal::{StoreAddress, is_postgres, store_section};
-use oncegate_policy::settings::Store;
+use oncegate_policy::internal::{StoreAddress, StoreSettings, is_postgres, store_section};
 use oncegate_server::internal::open_side;
 use oncegate_server::moving::Side;
 
@@ -20,8 +19,7 @@ const WAIT_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 /// A store on the command line.
 pub(super) struct Named {
     argument: &'static str,
-    settings: Store,
-    address: StoreAddress,
+    settings: StoreSettings,
     /// Whether its namespace is more than the default of a URL.
     has_namespace: bool,
 }
@@ -48,19 +46,17 @@ impl Named {
         fields.extend(is_url.then(|| ("URL".to_owned(), text.to_owned())));
         let has_namespace = !is_url || fields.iter().any(|(field, _)| field == "NAMESPACE");
         let env = fields.into_iter().map(|(field, value)| (format!("{STORE}{field}"), value));
-        let (mut settings, address) =
-            store_section((!is_url).then(|| Path::new(text)), &env.collect()).map_err(
-                |problems| {
-                    let problems = problems.to_string().replace(&format!("{STORE}URL"), "URL");
-                    Failure::Invalid(format!(
-                        "{argument}: {}",
-                        problems.replace(STORE, own.unwrap_or(STORE))
-                    ))
-                },
-            )?;
+        let mut settings = store_section((!is_url).then(|| Path::new(text)), &env.collect())
+            .map_err(|problems| {
+                let problems = problems.to_string().replace(&format!("{STORE}URL"), "URL");
+                Failure::Invalid(format!(
+                    "{argument}: {}",
+                    problems.replace(STORE, own.unwrap_or(STORE))
+                ))
+            })?;
         settings.timeout = settings.timeout.max(TIMEOUT_MIN);
         settings.wait_timeout = settings.wait_timeout.max(WAIT_TIMEOUT_MIN);
-        Ok(Self { argument, settings, address, has_namespace })
+        Ok(Self { argument, settings, has_namespace })
     }
 
     fn namespace(&self) -> Option<(&'static str, String)> {
@@ -70,7 +66,7 @@ impl Named {
     /// Opens a store that must exist. A server that could lose records is accepted: it may be the reason
     /// for the move.
     async fn open_existing(&mut self) -> Result<Side, Failure> {
-        if let StoreAddress::Embedded(directory) = &self.address
+        if let StoreAddress::Embedded(directory) = &self.settings.address
             && !directory.join("format").exists()
         {
             let (argument, directory) = (self.argument, directory.display());
@@ -79,7 +75,7 @@ impl Named {
             )));
         }
         (self.settings.allow_eviction, self.settings.allow_volatile) = (true, true);
-        Ok(open_side(&self.settings, &self.address, false).await?)
+        Ok(open_side(&self.settings, false).await?)
     }
 }
 
@@ -111,8 +107,8 @@ pub(super) async fn open_both(
     mut to: Named,
     given: Option<String>,
 ) -> Result<(Side, Side), Failure> {
-    if from.address.place() == to.address.place() {
-        let place = to.address.place();
+    if from.settings.address.place() == to.settings.address.place() {
+        let place = to.settings.address.place();
         return Err(Failure::Invalid(format!("--from and --to are the same store, {place}")));
     }
     let named = [from.namespace(), to.namespace()];
@@ -124,7 +120,7 @@ pub(super) async fn open_both(
     match agreed(given, named.into_iter().chain([noted]))? {
         Some(namespace) => to.settings.namespace = namespace,
         // A server shows a wrong namespace by being empty. A directory has its records under any.
-        None if matches!(from.address, StoreAddress::Embedded(_)) => {
+        None if matches!(from.settings.address, StoreAddress::Embedded(_)) => {
             source.close().await;
             return Err(Failure::Invalid(format!(
                 "--namespace: is required, because {source} has not noted its namespace (version 0.2.0 does \
@@ -135,5 +131,5 @@ pub(super) async fn open_both(
         }
         None => {}
     }
-    Ok((source, open_side(&to.settings, &to.address, true).await?))
+    Ok((source, open_side(&to.settings, true).await?))
 }

@@ -17,8 +17,8 @@ use http::response::Parts;
 use http::{HeaderMap, header};
 use oncegate_core::{Judgement, Proof};
 use oncegate_plugin_host as plugin_host;
-use oncegate_policy::internal::listed_status;
-use oncegate_policy::{Delivery, Evidence, Guard, Meaning, SettleTable};
+use oncegate_policy::internal::{Guard, listed_status};
+use oncegate_policy::{Delivery, Evidence, Meaning, SettleTable};
 
 use self::declared::Declared;
 pub(crate) use self::declared::Hop;

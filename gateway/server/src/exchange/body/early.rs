@@ -89,8 +89,7 @@ impl Unfinished<'_> {
         if self.context.guard().forwards_without_scope() {
             return Ok(());
         }
-        let source =
-            self.context.options().scope_for(self.context.rule().scope, &self.parts.headers);
+        let source = self.context.guard().scope_for(self.context.rule().scope, &self.parts.headers);
         // Check as 0.1.0 did. A credential that is refused today may have a record of 0.1.0, and
         // finding that needs the body.
         let scope = scope_of(source, &output.view, Compat::V0_1);

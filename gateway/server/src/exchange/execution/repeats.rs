@@ -69,8 +69,8 @@ impl Finished {
 
 /// Whether the request needs [`recall`].
 pub(crate) fn applies(keyed: &Keyed) -> bool {
-    let options = keyed.buffered.context.options();
-    (options.only_consecutive || (options.keep_undelivered.is_some() && keyed.plan.is_derived))
+    let guard = keyed.buffered.context.guard();
+    (guard.only_consecutive || (guard.keep_undelivered.is_some() && keyed.plan.is_derived))
         // An impostor must not be able to make another caller's request run again.
         && keyed.plan.owned(&keyed.plan.primary.identity).is_some()
 }
@@ -98,7 +98,7 @@ pub(crate) fn judge(keyed: &Keyed, verdict: ReserveVerdict, record: &Record) -> 
     };
     // The other half of a double click has replaced the record. This request gets that execution's answer.
     let Some(now) = finished.store_time(record) else { return Action::Repeat };
-    let only_consecutive = keyed.buffered.context.options().only_consecutive;
+    let only_consecutive = keyed.buffered.context.guard().only_consecutive;
     let execution = owner::execution_of(&record.claim.owner);
     let evidence = seen.evidence(&execution, record, now, only_consecutive);
     evidence.map_or(Action::Answer(verdict), Action::Replace)
@@ -135,7 +135,7 @@ pub(crate) enum Delivery {
 /// the first one of a second click must not make the second one a repeat.
 pub(crate) async fn note_execution(keyed: &Keyed, owner: &OwnerToken, delivery: Delivery) {
     let (context, Some(seen)) = (&keyed.buffered.context, &keyed.deliveries) else { return };
-    let only_consecutive = context.options().only_consecutive;
+    let only_consecutive = context.guard().only_consecutive;
     let is_write = only_consecutive && context.protocol().needs().may_be_read.is_none();
     let execution: ExecutionId = owner::execution_of(owner);
     let note = |list: &mut Deliveries| {
@@ -160,7 +160,7 @@ pub(crate) async fn note_execution(keyed: &Keyed, owner: &OwnerToken, delivery: 
 /// Whether a request that is forwarded unprotected for the reason `why` needs [`note_unprotected`]. It must be
 /// known to be another write: after a failure of a plugin or the store, it may be the duplicate itself.
 pub(crate) fn counts_unprotected(context: &Context, why: PassReason) -> bool {
-    context.options().only_consecutive
+    context.guard().only_consecutive
         && match why {
             PassReason::MissingKey => true,
             // The call of a script, under `only_forms`.
@@ -175,7 +175,7 @@ pub(crate) fn counts_unprotected(context: &Context, why: PassReason) -> bool {
 
 /// The caller of `view` sends a write that has no record.
 pub(crate) async fn note_unprotected(context: &Context, view: &plugin_host::Request) {
-    let source = context.options().scope_for(context.rule().scope, &view.headers);
+    let source = context.guard().scope_for(context.rule().scope, &view.headers);
     if let Ok(scope) = scope_of(source, view, Compat::Current) {
         change(context, &scope_digest(&scope.framed, &Default::default()), |list| {
             list.follow(&list.clone())

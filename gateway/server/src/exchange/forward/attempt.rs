@@ -7,7 +7,8 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Response, header};
 use oncegate_core::UnknownReason;
 use oncegate_http::upstream::{CallError, LeaseEnd, LossCause, ResponseBody};
-use oncegate_policy::{Guard, Protocol as HttpVersion, StreamedAnswers};
+use oncegate_policy::internal::Guard;
+use oncegate_policy::{Protocol as HttpVersion, StreamedAnswers};
 use tokio::time::Instant;
 
 use super::answer_reader::{read, read_large, unasked_bytes};

@@ -16,7 +16,8 @@ use futures::stream::FuturesUnordered;
 use http::HeaderMap;
 use oncegate_core::internal::backoff::Backoff;
 use oncegate_core::{Fence, Identity, Operation, UnknownReason};
-use oncegate_policy::{PolicySet, Probe, Route};
+use oncegate_policy::Probe;
+use oncegate_policy::internal::{PolicySet, Route};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use http::HeaderValue;
 use oncegate_core::{Fence, Identity, Operation, Record, State, Timestamp};
-use oncegate_policy::Route;
+use oncegate_policy::internal::Route;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::Instant;

@@ -22,10 +22,10 @@ pub(super) fn may_resend(request: &Buffered, sent_as: &Operation, fence: Fence) 
     let trust = &context.gateway.fleet.receipts;
     let today = trust.generation();
     if Arc::ptr_eq(&today, &context.generation) {
-        return trust.may_resend(&today.policy, &context.route, sent_as, fence);
+        return trust.may_resend(&context.route, sent_as, fence);
     }
     let authority = view.authority.parse::<Authority>();
     let host = authority.as_ref().map_or("", Authority::host);
     let matched = today.policy.route(host, &view.method, &view.path);
-    matched.is_some_and(|matched| trust.may_resend(&today.policy, matched.route, sent_as, fence))
+    matched.is_some_and(|matched| trust.may_resend(matched.route, sent_as, fence))
 }

@@ -7,8 +7,8 @@ use std::time::Duration;
 use http::HeaderName;
 use oncegate_core::Operation;
 use oncegate_plugin_host as plugin_host;
-use oncegate_policy::internal::{Comparison, RouteOptions, SharedOptions, shared_options};
-use oncegate_policy::{Guard, KeyRule, Route, ScopeSource};
+use oncegate_policy::ScopeSource;
+use oncegate_policy::internal::{Guard, KeyRule, Route};
 
 use super::protocol::{Protocol, ProtocolPlugin};
 use super::reply::Reply;
@@ -35,7 +35,6 @@ pub(crate) struct ContextInner {
     pub(crate) route: Arc<Route>,
     pub(crate) telemetry: Arc<Telemetry>,
     protocol: Protocol,
-    options: SharedOptions,
 }
 
 impl Deref for Context {
@@ -54,13 +53,7 @@ impl Context {
         telemetry: Arc<Telemetry>,
         protocol: Protocol,
     ) -> Self {
-        let options = shared_options(&generation.policy, &route);
-        Self(Arc::new(ContextInner { gateway, generation, route, telemetry, protocol, options }))
-    }
-
-    /// The route's settings that are not in its [`Guard`].
-    pub(crate) fn options(&self) -> &RouteOptions {
-        &self.options
+        Self(Arc::new(ContextInner { gateway, generation, route, telemetry, protocol }))
     }
 
     /// The guard of a guarded route.
@@ -77,11 +70,6 @@ impl Context {
     /// As [`Context::guard`].
     pub(crate) fn rule(&self) -> KeyRule<'_> {
         self.route.key_rule().expect("only guarded routes go beyond the route step")
-    }
-
-    /// How requests are compared by `rule`, which is the route's own or that of its overlap.
-    pub(crate) fn comparison<'a>(&'a self, rule: KeyRule<'a>) -> Comparison<'a> {
-        self.options.comparison(self.guard(), rule.fingerprint)
     }
 
     /// The header that carries the key upstream, if there is one.

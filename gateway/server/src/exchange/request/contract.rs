@@ -8,7 +8,8 @@ use std::time::{Duration, SystemTime};
 
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, header};
-use oncegate_policy::{Contract, Guard, Mode, OnUnknown, Route, SAFE_METHODS};
+use oncegate_policy::internal::{Guard, Route};
+use oncegate_policy::{Contract, Mode, OnUnknown, SAFE_METHODS};
 
 use super::reply::Reply;
 use crate::base::headers::{self, add_to_list};

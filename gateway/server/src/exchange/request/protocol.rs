@@ -27,7 +27,8 @@ use http::response::Parts;
 use http::{HeaderMap, Response, header};
 use oncegate_core::{Judgement, Proof};
 use oncegate_plugin_host::{Decision, GatewayRefusal};
-use oncegate_policy::{Guard, InFlight, Meaning, OnDisconnect, SettleTable};
+use oncegate_policy::internal::Guard;
+use oncegate_policy::{InFlight, Meaning, OnDisconnect, SettleTable};
 
 use self::graphql::PersistedDocument;
 pub(crate) use self::graphql::may_have_result;

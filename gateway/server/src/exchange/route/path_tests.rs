@@ -50,7 +50,7 @@ async fn gateway(executions: &Executions) -> Arc<Gateway> {
     let path = directory.path().join("policy.toml");
     std::fs::write(&path, POLICY).expect("written");
     let source = Source { path, env: Environment::default() };
-    let loaded = oncegate_policy::load(&source).expect("a policy");
+    let loaded = oncegate_policy::internal::load(&source).expect("a policy");
     let settings = loaded.settings.clone();
     let limits = Limits { wall_time: std::time::Duration::from_secs(3), ..Limits::default() };
     let host = Host::new(limits).expect("an engine");

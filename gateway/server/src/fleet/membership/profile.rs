@@ -1,15 +1,15 @@
 //! The profile of a policy: its effective settings, in a form that other gateways can compare.
 //!
-//! The settings are taken from the `Debug` output of the validated types, so a new one is compared
-//! without a change here. Paths, addresses and the layout of the files are left out. Text can hold a
-//! secret, so it is reduced to a [`secret_mark`], which is too short to verify a guess.
+//! [`Profiled`] lists the settings. Paths, addresses and the layout of the files are left out. Text can hold
+//! a secret, so it is reduced to a [`secret_mark`], which is too short to verify a guess.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Debug;
 
 use oncegate_core::hex;
-use oncegate_policy::internal::{options, upstream_options};
-use oncegate_policy::{AuthMethod, Component, Overlap, PluginSpec, Route, RouteIndex};
+use oncegate_policy::internal::{
+    Overlap, ProfileFields, ProfileText, Profiled, Route, upstream_options,
+};
+use oncegate_policy::{AuthMethod, Component, PluginSpec, RouteIndex};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -20,10 +20,6 @@ use crate::rules::generation::Generation;
 
 /// The setting that stands for everything that decides a route's identities and fingerprints.
 pub(super) const KEY_RULE: &str = "key rule";
-/// The settings of a guard that [`KEY_RULE`] covers.
-const IN_KEY_RULE: &[&str] = &["scope", "fingerprint", "plugins", "overlap"];
-/// Settings that say where something is. They may differ between machines.
-const PLACES: &[&str] = &["declared_in", "endpoints", "host", "allow_addresses", "tls"];
 /// A longer value is shown as a mark.
 const VALUE_BYTES_MAX: usize = 48;
 
@@ -70,8 +66,8 @@ impl Profile {
         }
         for (name, upstream) in &policy.upstreams {
             profile.service.extend(upstream.endpoints.iter().map(ToString::to_string));
-            let mut part = Part::of(upstream, &[]);
-            part.set_options(&upstream_options(policy, name), &[]);
+            let mut part = Part::of(upstream);
+            part.add(&upstream_options(policy, name));
             profile.parts.insert(format!("upstream `{name}`"), part);
         }
         for (name, spec) in &policy.plugins {
@@ -106,45 +102,31 @@ impl Profile {
 }
 
 impl Part {
-    /// Every field of a struct, except these and [`PLACES`].
-    fn of(value: &impl Debug, except: &[&str]) -> Self {
-        let text = format!("{value:?}");
-        let fields = fields(&text).into_iter();
-        let kept = fields.filter(|(name, _)| !except.contains(name) && !PLACES.contains(name));
-        let settings = kept.map(|(name, value)| (name.to_owned(), shown(value))).collect();
-        Self { settings, ..Self::default() }
+    fn of(value: &impl Profiled) -> Self {
+        let mut part = Self::default();
+        part.add(value);
+        part
     }
 
-    fn set(&mut self, name: &str, value: &impl Debug) {
-        self.settings.insert(name.to_owned(), shown(&format!("{value:?}")));
+    fn add(&mut self, value: &impl Profiled) {
+        let ProfileFields { settings, options } = value.profile_fields();
+        for (name, text) in settings {
+            self.settings.insert(name.to_owned(), shown(&text));
+        }
+        for (name, text) in options {
+            self.options.extend(text.map(|text| (name.to_owned(), shown(&text))));
+        }
     }
 
-    /// Takes the fields of `value` that differ from their default, except these.
-    fn set_options<T: Debug + Default>(&mut self, value: &T, except: &[&str]) {
-        let defaults = Self::of(&T::default(), except).settings;
-        self.options = Self::of(value, except).settings;
-        self.options.retain(|name, value| defaults.get(name) != Some(value));
+    fn set(&mut self, name: &str, value: &impl ProfileText) {
+        self.settings.insert(name.to_owned(), shown(&value.profile_text()));
     }
 
     fn of_route(generation: &Generation, route: &Route) -> Self {
-        // No `..` here: a new field must not compile until it is compared or ignored.
-        let Route {
-            operation,
-            matcher: _,
-            upstream,
-            guard,
-            upstream_timeout,
-            problem_form,
-            contract,
-            ambiguous_paths,
-        } = route;
-        let mut part = guard.as_ref().map(|guard| Self::of(guard, IN_KEY_RULE)).unwrap_or_default();
-        part.set_options(options(&generation.policy, route), IN_KEY_RULE);
+        let Route { operation, upstream, guard, .. } = route;
+        let mut part = guard.as_ref().map(Self::of).unwrap_or_default();
+        part.add(route);
         part.set("guarded", &guard.is_some());
-        part.set("upstream_timeout", upstream_timeout);
-        part.set("problem_form", problem_form);
-        part.set("contract", contract);
-        part.set("ambiguous_paths", ambiguous_paths);
         part.settings.insert("operation".to_owned(), operation.to_string());
         part.settings.insert("upstream".to_owned(), upstream.name.clone());
         if let (Some(guard), Some(epoch)) = (guard, epoch::of_route(generation, route)) {
@@ -163,8 +145,7 @@ impl Part {
     }
 
     fn of_plugin(generation: &Generation, spec: &PluginSpec) -> Self {
-        let mut part = Self::of(spec, &["component", "sha256", "config_json"]);
-        part.set("config", &spec.config_json);
+        let mut part = Self::of(spec);
         let component = match &spec.component {
             Component::Builtin(name) => format!("builtin:{name}"),
             Component::File(_) => {
@@ -178,9 +159,9 @@ impl Part {
 
     fn of_auth(method: &AuthMethod) -> Self {
         let (kind, mut part) = match method {
-            AuthMethod::Jwt(jwt) => ("jwt", Self::of(jwt, &["keys"])),
-            AuthMethod::ApiKey(keys) => ("api_key", Self::of(keys, &["file"])),
-            AuthMethod::Forward(forward) => ("forward", Self::of(forward, &["upstream"])),
+            AuthMethod::Jwt(jwt) => ("jwt", Self::of(jwt)),
+            AuthMethod::ApiKey(keys) => ("api_key", Self::of(keys)),
+            AuthMethod::Forward(forward) => ("forward", Self::of(forward)),
             AuthMethod::ClientCertificate(_) => ("client_certificate", Self::default()),
         };
         part.settings.insert("method".to_owned(), kind.to_owned());
@@ -194,26 +175,6 @@ fn shown(value: &str) -> String {
         true => value.to_lowercase(),
         false => format!("#{}", secret_mark(value.as_bytes())),
     }
-}
-
-/// Splits `Name { a: 1, b: ["x, y"] }` into the names and values of its fields.
-fn fields(debug: &str) -> Vec<(&str, &str)> {
-    let inner = debug.split_once(" { ").and_then(|(_, rest)| rest.strip_suffix(" }"));
-    let inner = inner.unwrap_or_default();
-    let (mut depth, mut is_text, mut is_escaped) = (0_usize, false, false);
-    let ends_field = |letter: char| {
-        match letter {
-            _ if std::mem::take(&mut is_escaped) => {}
-            '\\' => is_escaped = true,
-            '"' => is_text = !is_text,
-            _ if is_text => {}
-            '(' | '[' | '{' => depth += 1,
-            ')' | ']' | '}' => depth = depth.saturating_sub(1),
-            _ => return letter == ',' && depth == 0,
-        }
-        false
-    };
-    inner.split(ends_field).filter_map(|field| field.trim_start().split_once(": ")).collect()
 }
 
 #[cfg(test)]

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, HashMap};
 
 use oncegate_core::UnknownReason;
-use oncegate_policy::{Mode, PolicySet};
+use oncegate_policy::Mode;
+use oncegate_policy::internal::PolicySet;
 
 use crate::base::owner::{self, OperationMark};
 use crate::records::unknown_index::Entry;

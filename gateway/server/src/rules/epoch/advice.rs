@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use oncegate_policy::Guard;
+use oncegate_policy::internal::Guard;
 
 use super::previous::PreviousRoute;
 use super::versions::versions;

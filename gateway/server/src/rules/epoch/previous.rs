@@ -3,9 +3,9 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::{Duration, SystemTime};
 
-use oncegate_policy::internal::{Comparison, RouteOptions, options, record_lifetime};
+use oncegate_policy::internal::{FingerprintRule, Guard, PolicySet, Route, record_lifetime};
 use oncegate_policy::matcher::Matcher;
-use oncegate_policy::{Guard, PolicySet, Route, RouteIndex, RouteMatch, ScopeSource};
+use oncegate_policy::{RouteIndex, RouteMatch, ScopeSource};
 use serde::{Deserialize, Serialize};
 
 use super::{Epoch, of_overlap, of_route};
@@ -57,11 +57,11 @@ pub(super) struct PolicyText {
 }
 
 impl PolicyText {
-    pub(super) fn of(guard: &Guard, options: &RouteOptions) -> Self {
+    pub(super) fn of(guard: &Guard) -> Self {
         Self {
             plugins: guard.plugins.clone(),
             scope: scope_toml(&guard.scope),
-            fingerprint: fingerprint_toml(options.comparison(guard, &guard.fingerprint)),
+            fingerprint: fingerprint_toml(&guard.fingerprint),
         }
     }
 }
@@ -88,7 +88,7 @@ impl PreviousRoutes {
                 overlap,
                 record_lifetime: Some(record_lifetime(guard)),
                 refusal_period: refusal_period(guard),
-                words: PolicyText::of(guard, options(&before.policy, route)),
+                words: PolicyText::of(guard),
                 other_auth: auth(before) != auth(after),
                 endpoints: endpoints(route),
             })
@@ -151,7 +151,7 @@ fn scope_toml(scope: &ScopeSource) -> String {
     }
 }
 
-fn fingerprint_toml(rule: Comparison<'_>) -> String {
+fn fingerprint_toml(rule: &FingerprintRule) -> String {
     let pointers: Vec<&str> = rule.body.ignored().iter().map(|at| at.as_str()).collect();
     let mode = match pointers.is_empty() {
         true => format!("mode = {:?}", rule.body.name()),

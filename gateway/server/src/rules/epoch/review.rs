@@ -7,7 +7,8 @@
 use std::collections::HashSet;
 use std::time::{Duration, SystemTime};
 
-use oncegate_policy::{Guard, OldKeys, Overlap, Problem, Problems, Route};
+use oncegate_policy::internal::{Guard, OldKeys, Overlap, Route};
+use oncegate_policy::{Problem, Problems};
 
 use super::advice::advice;
 use super::previous::{PreviousOverlap, PreviousRoute, PreviousRoutes};

@@ -10,10 +10,9 @@ use std::time::{Duration, SystemTime};
 
 use oncegate_core::hex;
 use oncegate_policy::internal::{
-    Coverage, RouteOutline, longest_record_lifetime, options, record_lifetime,
+    Coverage, Guard, Overlap, Route, RouteOutline, longest_record_lifetime, record_lifetime,
 };
-use oncegate_policy::policy::Guard;
-use oncegate_policy::{Component, Mode, Overlap, PathPattern, Route, RouteMatch};
+use oncegate_policy::{Component, Mode, PathPattern, RouteMatch};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -87,7 +86,7 @@ impl StoredRules {
                     retention_max: guard.retention_max.as_secs(),
                     known_for: refusal_period(guard).as_secs(),
                     record_lifetime: Some(record_lifetime(guard).as_secs()),
-                    words: PolicyText::of(guard, options(&generation.policy, route)),
+                    words: PolicyText::of(guard),
                     endpoints: endpoints(route),
                     is_shadow: Some(guard.mode == Mode::Shadow),
                     has_variants: guard.matches_variants,

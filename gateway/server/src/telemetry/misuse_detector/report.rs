@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use http::{HeaderName, Method};
+use oncegate_policy::ScopeSource;
+use oncegate_policy::internal::Route;
 use oncegate_policy::matcher::Segment;
-use oncegate_policy::{Route, ScopeSource};
 use parking_lot::Mutex;
 
 use super::executions::RetryCause;

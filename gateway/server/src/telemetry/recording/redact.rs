@@ -5,7 +5,8 @@ use std::collections::HashSet;
 
 use http::{HeaderMap, HeaderName, header};
 use oncegate_core::Key;
-use oncegate_policy::{AuthMethod, Confidential, JsonPointer, Route};
+use oncegate_policy::internal::Route;
+use oncegate_policy::{AuthMethod, Confidential, JsonPointer};
 use serde_json::Value;
 use serde_json::value::RawValue;
 use sha2::{Digest, Sha256};
@@ -68,8 +69,7 @@ impl<'a> Redactor<'a> {
         }
         if let Some(guard) = &route.guard {
             names.extend(guard.forward_as.as_ref().map(ToString::to_string));
-            let options = oncegate_policy::internal::options(&generation.policy, route);
-            let scopes = [&guard.scope].into_iter().chain(&options.scope_fallback);
+            let scopes = [&guard.scope].into_iter().chain(&guard.scope_fallback);
             names.extend(scopes.filter_map(|scope| scope.header()).map(str::to_owned));
         }
         Self { names, pointers, key: key.map(Key::expose), placeholders }

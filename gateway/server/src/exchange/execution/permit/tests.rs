@@ -8,7 +8,8 @@ use oncegate_core::{
 };
 use oncegate_http::upstream::LeaseEnd;
 use oncegate_plugin_host::{Host, Limits};
-use oncegate_policy::{Environment, LoadedConfig, Quick};
+use oncegate_policy::internal::LoadedConfig;
+use oncegate_policy::{Environment, Quick};
 use oncegate_store::{Clock, Fault, FaultPlan, FaultyStore, MemoryStore};
 
 use super::reservation::BACKOFF;
@@ -30,7 +31,9 @@ pub(in crate::exchange) async fn gateway(plan: &FaultPlan) -> Arc<Gateway> {
 
 pub(in crate::exchange) fn policy() -> LoadedConfig {
     let quick = Quick { upstream: "http://127.0.0.1:9".to_owned(), ..Quick::default() };
-    oncegate_policy::quick(&quick, &Environment::default()).expect("a policy")
+    let (edition, limits) = Default::default();
+    oncegate_policy::internal::quick(&quick, edition, &limits, &Environment::default())
+        .expect("a policy")
 }
 
 pub(in crate::exchange) async fn gateway_of(

@@ -8,8 +8,8 @@ use oncegate_core::internal::frame::frame_identity;
 use oncegate_core::{Framer, Identity, Key, Operation};
 use oncegate_plugin_host::internal::Entries;
 use oncegate_plugin_host::{self as plugin_host, KeySource, Tracking};
-use oncegate_policy::internal::options_of_rule;
-use oncegate_policy::{Component, Guard, KeyRule, PolicySet};
+use oncegate_policy::Component;
+use oncegate_policy::internal::{Guard, KeyRule, PolicySet};
 use sha2::{Digest, Sha256};
 
 use super::compat::Compat;
@@ -93,7 +93,8 @@ pub(crate) fn derivation_of(
     // A plugin's parts narrow the route's scope and never replace it.
     let narrowed = Entries::of(&output.tracking.scope, view)?;
     let scope = scope_of(rule.scope, view, release).or_else(|_| {
-        let source = options_of_rule(settings.policy, rule).scope_for(rule.scope, &view.headers);
+        let guard = settings.policy.guard_of(rule.operation);
+        let source = guard.map_or(rule.scope, |guard| guard.scope_for(rule.scope, &view.headers));
         scope_of(source, view, release).map_err(DerivationError::NoScope)
     })?;
     let whose = scope_digest(&scope.framed, &narrowed);

@@ -8,7 +8,7 @@ use http::header::CONTENT_ENCODING;
 use oncegate_plugin_host::internal::{Entries, as_read_by_0_3, is_read_leniently};
 use oncegate_plugin_host::{self as plugin_host, JsonList, KeySource, Part, PartError};
 use oncegate_policy::JsonPointer;
-use oncegate_policy::internal::{BodyComparison, Comparison};
+use oncegate_policy::internal::{BodyComparison, FingerprintRule};
 
 use super::compat::Compat;
 use super::derivation::PluginOutput;
@@ -17,7 +17,7 @@ use super::media_type::{Format, is_plain_form};
 /// The parts from which `release` makes the fingerprint. A compressed body is compared by its
 /// content if that has at most `limit` bytes.
 pub(crate) fn compared_parts(
-    rule: Comparison<'_>,
+    rule: &FingerprintRule,
     output: &PluginOutput,
     limit: usize,
     release: Compat,
@@ -29,7 +29,7 @@ pub(crate) fn compared_parts(
         let strict = strict_view(output, &tracking.fingerprint, view);
         return Entries::of(&tracking.fingerprint, strict.as_ref().unwrap_or(view));
     }
-    let by_route = match rule.body {
+    let by_route = match &rule.body {
         BodyComparison::Raw => Part::BodyBytes,
         BodyComparison::Json { ignore } => json_part(ignore),
         BodyComparison::Multipart => Part::BodyMultipart,
@@ -52,7 +52,7 @@ pub(crate) fn compared_parts(
 }
 
 fn by_media_type(
-    rule: Comparison<'_>,
+    rule: &FingerprintRule,
     ignore: &[JsonPointer],
     output: &PluginOutput,
     limit: usize,
@@ -102,7 +102,7 @@ impl PluginOutput {
 }
 
 fn resolve(
-    rule: Comparison<'_>,
+    rule: &FingerprintRule,
     body: &[Part],
     head_of: &plugin_host::Request,
     body_of: &plugin_host::Request,

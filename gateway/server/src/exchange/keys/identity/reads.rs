@@ -6,7 +6,8 @@
 use http::HeaderMap;
 use oncegate_http::hops::overrides_method;
 use oncegate_plugin_host::{Decision, KeySource};
-use oncegate_policy::{Guard, OTHER_SAFE_METHODS};
+use oncegate_policy::OTHER_SAFE_METHODS;
+use oncegate_policy::internal::Guard;
 
 use crate::base::headers;
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use http::HeaderName;
 use oncegate_core::{Fingerprint, Key, hex};
 use oncegate_plugin_host::{self as plugin_host, KeySource, Part, Tracking};
-use oncegate_policy::internal::{BodyComparison, Comparison};
-use oncegate_policy::{Environment, JsonPointer, KeyRule, LoadedConfig, Quick, ScopeSource};
+use oncegate_policy::internal::{BodyComparison, FingerprintRule, KeyRule, LoadedConfig};
+use oncegate_policy::{Environment, JsonPointer, Quick, ScopeSource};
 
 use super::*;
 use crate::base::fingerprint::{LargeValues, fingerprint_of};
@@ -18,7 +18,9 @@ const BODY: &str = r#"{"amount": 5.0, "to": "ü", "sent_at": 1}"#;
 /// The policy of a gateway without a policy file. Its scope is the `Authorization` header.
 fn policy() -> LoadedConfig {
     let quick = Quick { upstream: UPSTREAM.to_owned(), ..Quick::default() };
-    oncegate_policy::quick(&quick, &Environment::default()).expect("a policy")
+    let (edition, limits) = Default::default();
+    oncegate_policy::internal::quick(&quick, edition, &limits, &Environment::default())
+        .expect("a policy")
 }
 
 fn request(headers: &[(&str, &str)], body: &[u8]) -> plugin_host::Request {
@@ -67,7 +69,7 @@ fn derive_with(
     let guard = route.guard.as_ref().expect("a guarded route");
     let settings = DerivationSettings { namespace: "oncegate", policy: &policy, secret: None };
     let output = PluginOutput { plugin: 0, tracking: tracking.clone(), view: Arc::new(view) };
-    let comparison = Comparison { body, headers: &["x-version".to_owned()] };
+    let comparison = &FingerprintRule { body: body.clone(), headers: vec!["x-version".to_owned()] };
     let parts = compared_parts(comparison, &output, guard.max_body, release).expect("parts");
     let derivation = derivation_of(settings, rule, &output, release).expect("a derivation");
     (derivation, fingerprint_of(&parts, None, LargeValues::Shortened))

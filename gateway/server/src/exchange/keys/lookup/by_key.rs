@@ -5,8 +5,8 @@ use std::time::SystemTime;
 
 use oncegate_core::{Identity, Key};
 use oncegate_plugin_host::{self as plugin_host, KeySource, Tracking};
-use oncegate_policy::internal::options_of_rule;
-use oncegate_policy::{KeyRule, Route, ScopeSource};
+use oncegate_policy::ScopeSource;
+use oncegate_policy::internal::{KeyRule, Route};
 
 use super::candidates::identities;
 use super::outputs::{RuleOutput, Source};
@@ -86,7 +86,8 @@ fn views_with_scope(
 ) -> Result<Vec<plugin_host::Request>, String> {
     let source = rule.scope;
     let Some(cookie) = source.cookie() else {
-        let fallback = options_of_rule(settings.policy, rule).scope_fallback.as_ref();
+        let guard = settings.policy.guard_of(rule.operation);
+        let fallback = guard.and_then(|guard| guard.scope_fallback.as_ref());
         let sources = [source].into_iter().chain(fallback.filter(|_| source.header().is_some()));
         return sources.map(|source| view_with_scope(source, scope)).collect();
     };

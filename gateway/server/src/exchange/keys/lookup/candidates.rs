@@ -3,7 +3,7 @@
 
 use oncegate_core::{Fingerprint, Identity, Key, OnUnknown};
 use oncegate_plugin_host::KeySource;
-use oncegate_policy::KeyRule;
+use oncegate_policy::internal::KeyRule;
 
 use super::outputs::{RuleOutput, RuleOutputs, Source};
 use super::plan::{Access, Plan, PlannedRecord, Receipts};
@@ -61,7 +61,7 @@ pub(super) fn of_one(context: &Context, output: PluginOutput) -> Result<Identiti
         Ok(derivation) if !derivation.differs_in_0_1 => derivation,
         current => {
             let receipts = context
-                .options()
+                .guard()
                 .receipts
                 .then(|| Box::new(Receipts::of_one(context, &output, None)));
             let rule_output = RuleOutput { rule, output, source: Source::Plugins };
@@ -79,7 +79,7 @@ pub(super) fn of_one(context: &Context, output: PluginOutput) -> Result<Identiti
             .map_err(|why| refusal(context, why))?;
     let replaces_unsettled = replaces_unsettled(context, rule, &output);
     let mut plan = Plan { replaces_unsettled, ..Plan::single(key, is_derived, planned) };
-    if context.options().receipts {
+    if context.guard().receipts {
         Box::new(Receipts::of_one(context, &output, Some(&planned))).add_to(&mut plan);
     }
     Ok(Identities::One(plan))
@@ -88,7 +88,7 @@ pub(super) fn of_one(context: &Context, output: PluginOutput) -> Result<Identiti
 /// The identities of all plugin outputs, under all secrets.
 pub(super) fn of_all(context: &Context, outputs: RuleOutputs<'_>) -> Identities {
     let receipts =
-        context.options().receipts.then(|| Box::new(Receipts::of_all(context, &outputs.list)));
+        context.guard().receipts.then(|| Box::new(Receipts::of_all(context, &outputs.list)));
     let mut all = Candidates { no_key: outputs.no_key, receipts, ..Candidates::default() };
     for rule_output in &outputs.list {
         for (secret, is_current) in secrets(context, &rule_output.output) {
@@ -109,7 +109,7 @@ pub(super) fn add_fingerprints(
     let limit = context.guard().max_body;
     for rule_output in &outputs.list {
         let RuleOutput { rule, output, .. } = rule_output;
-        let parts_by = |release| compared_parts(context.comparison(*rule), output, limit, release);
+        let parts_by = |release| compared_parts(rule.fingerprint, output, limit, release);
         for (secret, _) in secrets(context, output) {
             let mut fingerprints = Vec::new();
             for parts in [Compat::Current, Compat::V0_1].into_iter().flat_map(parts_by) {
@@ -269,7 +269,7 @@ fn candidate(
 ) -> Result<Candidate, DerivationError> {
     let ReleaseDerivation { release, derivation, strategy, access } = derived;
     let guard = context.guard();
-    let parts = compared_parts(context.comparison(rule), output, guard.max_body, release)?;
+    let parts = compared_parts(rule.fingerprint, output, guard.max_body, release)?;
     let planned = PlannedRecord {
         identity: derivation.identity,
         fingerprint: fingerprint_of(&parts, settings.secret, LargeValues::Shortened),
@@ -335,9 +335,7 @@ fn keep_key_without_caller(context: &Context, output: &PluginOutput) {
     context.telemetry.set_key_without_caller(match &output.tracking.key {
         KeySource::Client(key) => key.expose().to_owned(),
         // On such a route, people repeat a request on purpose, such as a sign-in.
-        KeySource::Derived(_)
-            if context.options().only_consecutive || context.guard().only_forms =>
-        {
+        KeySource::Derived(_) if context.guard().only_consecutive || context.guard().only_forms => {
             return;
         }
         // Only an equal request counts as its retry, so the key need not be derived once more.

@@ -6,7 +6,8 @@ use std::time::SystemTime;
 
 use http::header::CONTENT_ENCODING;
 use oncegate_plugin_host::{self as plugin_host, DeriveError};
-use oncegate_policy::{KeyRule, OldRuleUse};
+use oncegate_policy::OldRuleUse;
+use oncegate_policy::internal::KeyRule;
 
 use super::superseded::{RELEASES, view_if_different};
 use crate::base::pass_reason::PassReason;

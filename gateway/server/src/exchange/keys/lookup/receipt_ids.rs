@@ -6,8 +6,7 @@
 use std::time::SystemTime;
 
 use oncegate_core::Identity;
-use oncegate_policy::KeyRule;
-use oncegate_policy::internal::derives_from_content;
+use oncegate_policy::internal::{KeyRule, derives_from_content};
 
 use super::outputs::{RuleOutput, Source};
 use super::plan::{Plan, PlannedRecord, Receipt, Receipts};
@@ -90,8 +89,7 @@ fn is_by_content(context: &Context, rule: KeyRule<'_>, output: &PluginOutput) ->
 
 fn receipt(context: &Context, rule: KeyRule<'_>, output: &PluginOutput) -> Option<Receipt> {
     let id = identity(context, rule, output, None)?;
-    let parts =
-        compared_parts(context.comparison(rule), output, context.guard().max_body, Compat::Current);
+    let parts = compared_parts(rule.fingerprint, output, context.guard().max_body, Compat::Current);
     let digest = fingerprint_of(&parts.ok()?, None, LargeValues::Shortened).digest;
     Some(Receipt { id, digest, only_with: Vec::new() })
 }

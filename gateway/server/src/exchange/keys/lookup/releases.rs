@@ -1,7 +1,7 @@
 //! The identities that earlier releases give a request, and how their records are used.
 
 use oncegate_core::{Operation, Record};
-use oncegate_policy::{Guard, Overlap};
+use oncegate_policy::internal::{Guard, Overlap};
 
 use super::outputs::{RuleOutput, Source};
 use super::plan::Access;

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use oncegate_core::{Fingerprint, OnUnknown};
 use oncegate_plugin_host as plugin_host;
 use oncegate_plugin_host::internal::{as_read_by_0_3, was_read_leniently};
-use oncegate_policy::Guard;
+use oncegate_policy::internal::Guard;
 
 use super::plan::PlannedRecord;
 use crate::exchange::keys::identity::{Compat, PluginOutput};

@@ -202,7 +202,7 @@ async fn gateway(
     let env: Environment = named
         .filter_map(|(name, value)| Some((format!("ONCEGATE_SECRETS__{name}"), value?.to_owned())))
         .collect();
-    let loaded = oncegate_policy::load(&Source { path, env }).expect("a policy");
+    let loaded = oncegate_policy::internal::load(&Source { path, env }).expect("a policy");
     let settings = loaded.settings.clone();
     let generation = Generation::build(1, host, loaded).await.expect("a generation");
     Arc::new(Gateway::new(Arc::clone(store), generation, &settings))
@@ -287,7 +287,7 @@ async fn record_of_0_1(request: &Buffered) -> Option<(Identity, Fingerprint)> {
         KeySource::Client(key) => key.clone(),
         KeySource::Derived(parts) => plugin_host::derived_key(&resolve(parts), secret),
     };
-    let is_raw = *context.comparison(rule).body == BodyComparison::Raw;
+    let is_raw = rule.fingerprint.body == BodyComparison::Raw;
     let body = if is_raw { Part::BodyBytes } else { Part::BodyJson };
     let by_route = [Part::Method, Part::Path, Part::Query, Part::MediaType, body];
     let compared =

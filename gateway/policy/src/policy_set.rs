@@ -3,7 +3,7 @@
 //! A [`PolicySet`] is immutable. A request uses the same one from start to end, also across a
 //! reload.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -14,27 +14,20 @@ use oncegate_core::Operation;
 use crate::auth::{AuthMethod, Authenticator, JwtKeys};
 use crate::contract::Contract;
 use crate::edition::Editions;
-use crate::guard::record_lifetime;
-pub use crate::guard::{Guard, InFlight, MissingKey, Mode, OnPluginError, OnStoreError};
-pub use crate::json::JsonPointer;
-pub use crate::key_rule::{FingerprintRule, KeyRule, OldKeys, OldRuleUse, Overlap, ScopeSource};
-use crate::matcher::{Matcher, RouteMatch};
-pub use crate::method::SAFE_METHODS;
+use crate::guard::{Guard, Mode, record_lifetime};
+use crate::json::JsonPointer;
+use crate::key_rule::{KeyRule, OldKeys, OldRuleUse, Overlap};
+use crate::matcher::RouteMatch;
+use crate::method::SAFE_METHODS;
 use crate::path::AmbiguousPaths;
-use crate::plugin::PluginCode;
-pub use crate::plugin::{BUILTINS, Component, FormerComponent, FormerVersion, PluginSpec};
+use crate::plugin::{PluginCode, PluginSpec};
 use crate::problem_form::ProblemForm;
-use crate::route_options::OptionsByRoute;
-use crate::store_url::PostgresAddress;
+use crate::resolve::{Found, PathRefusal, Resolved, Routed, Router, Routing};
 use crate::upstream::Upstream;
 use crate::upstream_options::UpstreamOptions;
-use crate::variants::Variants;
-
-#[allow(deprecated)]
-pub use crate::deprecated::{Counts, FingerprintMode, Matched};
 
 /// The routes, upstreams, authenticators and plugins of one generation.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct PolicySet {
     /// Every upstream by its name, used or not.
     pub upstreams: BTreeMap<String, Arc<Upstream>>,
@@ -52,13 +45,11 @@ pub struct PolicySet {
     /// The paths to watch for changes: the policy directory, its files, and the files of plugins,
     /// authenticators and upstreams.
     pub files: Vec<PathBuf>,
-    /// The store, if the settings name a PostgreSQL.
-    pub(crate) postgres: Option<PostgresAddress>,
     /// Those of the warnings that name a misspelled environment variable.
     pub(crate) ignored_variables: Vec<Warning>,
-    pub(crate) matcher: Matcher,
-    pub(crate) variants: Variants,
-    pub(crate) options: OptionsByRoute,
+    pub(crate) router: Arc<Router>,
+    /// No two guarded routes share an operation. An unguarded one may have that of a guarded one.
+    pub(crate) guarded: HashMap<Operation, Arc<Route>>,
     /// By the name of the upstream.
     pub(crate) upstream_options: BTreeMap<String, UpstreamOptions>,
     /// By the name of a forward authenticator that reads JSON.
@@ -72,22 +63,30 @@ impl PolicySet {
     /// path. `host` is the authority of the request.
     /// [`crate::matcher`] has the rules of precedence.
     pub fn route(&self, host: &str, method: &str, path: &str) -> Option<MatchedRoute<'_>> {
-        let exact = self.matcher.find(host, method, path).and_then(|index| self.routes.get(index));
-        let variant = self.variants.find(host, method, path, exact.map(|route| &route.matcher));
-        let route = variant.and_then(|index| self.routes.get(index)).or(exact)?;
-        let params = route.matcher.path.params(path);
-        Some(MatchedRoute { route, params })
+        self.router.route(&self.routes, host, method, path)
+    }
+
+    /// Returns the route for a path, without its query, as the client sent it.
+    pub fn resolve(
+        &self,
+        host: &str,
+        method: &str,
+        sent: &str,
+    ) -> Result<ResolvedPath<'_>, PathRefusal> {
+        self.router.resolve(&self.routes, host, method, sent)
+    }
+
+    /// The guard of the route that has this operation today.
+    pub fn guard_of(&self, operation: &Operation) -> Option<&Guard> {
+        self.guarded.get(operation)?.guard.as_ref()
     }
 }
 
 /// A route with the path parameters of a request.
-#[derive(Debug)]
-pub struct MatchedRoute<'a> {
-    /// The route.
-    pub route: &'a Arc<Route>,
-    /// Names and values, in the order of the pattern. The values are still percent-encoded.
-    pub params: Vec<(String, String)>,
-}
+pub type MatchedRoute<'a> = Found<'a, Route>;
+
+/// The route of a request, and the spellings of its path.
+pub type ResolvedPath<'a> = Resolved<'a, Route>;
 
 /// The files that plugins and authenticators are loaded from.
 pub(crate) fn files_of(
@@ -132,9 +131,9 @@ pub struct Route {
 }
 
 impl Route {
-    /// The operation, if the route is guarded. An unguarded route may have the operation of a guarded one.
-    pub(crate) fn guarded_operation(&self) -> Option<&Operation> {
-        self.guard.as_ref().map(|_| &self.operation)
+    /// Whether it is guarded, and its upstream keeps receipts.
+    pub fn has_receipts(&self) -> bool {
+        self.guard.as_ref().is_some_and(|guard| guard.receipts)
     }
 
     /// The guard for a request with this method. Safe methods are never guarded.
@@ -169,5 +168,19 @@ impl Route {
         }
         let kept = old.until.checked_add(record_lifetime(guard))?;
         (same_keys && now < kept).then_some((old, OldRuleUse::AsFingerprint))
+    }
+}
+
+impl Routed for Route {
+    fn routing(&self) -> Routing<'_> {
+        Routing {
+            matcher: &self.matcher,
+            upstream: &self.upstream.name,
+            ambiguous_paths: self.ambiguous_paths,
+        }
+    }
+
+    fn mode_for(&self, method: &str) -> Option<Mode> {
+        self.guard_for(method).map(|guard| guard.mode)
     }
 }

@@ -13,22 +13,16 @@ use oncegate_config::lookalike;
 use oncegate_config::reader::{Node, Read, Report};
 use oncegate_config::table::Keys;
 
-use crate::deprecated::check_expressible;
 use crate::document::{FileDocument, SECTIONS};
 use crate::edition::{self, Editions};
 use crate::matcher::Matcher;
-use crate::policy::{PolicySet, Route, files_of};
-use crate::released_store_url::not_expressible;
-use crate::settings::Settings;
+use crate::policy_set::{PolicySet, Route, files_of};
+use crate::process_settings::Settings;
+use crate::resolve::Router;
 use crate::validate::{self, Definitions, settings};
 use crate::variants::Variants;
 
-pub use oncegate_config::files::{FILE_BYTES_MAX, FILES_MAX};
-
-#[allow(deprecated)]
-pub use crate::deprecated::{Loaded, requests};
-
-/// The input of [`load`].
+/// The input of [`load`](crate::load()).
 #[derive(Clone, Debug)]
 pub struct Source {
     /// One policy file, or a directory of them.
@@ -48,27 +42,9 @@ pub struct LoadedConfig {
 
 /// Loads and validates a configuration. Both results list the paths to watch: [`PolicySet::files`]
 /// and [`Problems::watched`].
-///
-/// It refuses `fingerprint.mode = "media-type"`, which the types of its result cannot express.
 pub fn load(source: &Source) -> Result<LoadedConfig, Problems> {
-    let loaded = load_any(source)?;
-    check_expressible(&loaded.policy)?;
-    without_postgres(loaded)
-}
-
-/// [`load`] for the gateway's own crates: also a policy that the released types cannot express.
-#[doc(hidden)]
-pub fn load_any(source: &Source) -> Result<LoadedConfig, Problems> {
     let report = Report::default();
     assemble(read_files(&source.path, &report), &source.env, report)
-}
-
-/// The released functions refuse a store that their result cannot express.
-pub(crate) fn without_postgres(loaded: LoadedConfig) -> Result<LoadedConfig, Problems> {
-    match loaded.policy.postgres {
-        None => Ok(loaded),
-        Some(_) => Err(not_expressible().with_watched(loaded.policy.files)),
-    }
 }
 
 /// Validates a policy that the program has made, like a file.
@@ -79,14 +55,6 @@ pub(crate) fn load_generated(dict: Dict, env: &Environment) -> Result<LoadedConf
 /// Loads the routes without the settings sections. This is for other programs that depend on a
 /// route and do not have the gateway's secrets.
 pub fn load_policy_set(path: &Path) -> Result<PolicySet, Problems> {
-    let policy = load_any_policy_set(path)?;
-    check_expressible(&policy)?;
-    Ok(policy)
-}
-
-/// [`load_policy_set`] for the gateway's own crates, as [`load_any`].
-#[doc(hidden)]
-pub fn load_any_policy_set(path: &Path) -> Result<PolicySet, Problems> {
     let report = Report::default();
     without_settings(read_files(path, &report), report)
 }
@@ -174,12 +142,12 @@ fn assemble(files: Files, env: &Environment, report: Report) -> Result<LoadedCon
     let editions = edition::resolve(&mut sources, &env, &report);
     let documents = read_documents(&sources, &report);
     let layers = layer(&sources, SECTIONS, env);
-    let (settings, secrets, postgres) = settings::check(&layers, &report);
+    let (settings, secrets) = settings::check(&layers, &report);
     let is_unsealed = settings.sealing.current.is_none();
     let checked = validate::policy(documents, secrets, is_unsealed, complete, &report);
     let mut policy = policy_set(checked, editions, watched, report)?;
     policy.warnings.extend(ignored_variables.iter().cloned());
-    let policy = PolicySet { postgres, ignored_variables, ..policy };
+    let policy = PolicySet { ignored_variables, ..policy };
     Ok(LoadedConfig { settings, policy })
 }
 
@@ -189,15 +157,8 @@ fn policy_set(
     mut watched: Vec<PathBuf>,
     report: Report,
 ) -> Result<PolicySet, Problems> {
-    let Definitions {
-        upstreams,
-        auths,
-        plugins,
-        routes,
-        options,
-        upstream_options,
-        principal_fields,
-    } = checked;
+    let Definitions { upstreams, auths, plugins, routes, upstream_options, principal_fields } =
+        checked;
     watched.extend(files_of(&plugins, &auths));
     let authorities = upstreams.values().filter_map(|upstream| upstream.tls.ca.as_ref());
     watched.extend(authorities.map(|file| file.path.clone()));
@@ -209,7 +170,9 @@ fn policy_set(
     };
     let matcher = Matcher::new(routes.iter().map(|route: &Route| &route.matcher));
     let variants = Variants::new(routes.iter().map(Route::matcher_and_variants));
-    let routes = routes.into_iter().map(Arc::new).collect();
+    let routes: Vec<Arc<Route>> = routes.into_iter().map(Arc::new).collect();
+    let guarded = routes.iter().filter(|route| route.guard.is_some());
+    let guarded = guarded.map(|route| (route.operation.clone(), Arc::clone(route))).collect();
     Ok(PolicySet {
         upstreams,
         auths,
@@ -218,11 +181,9 @@ fn policy_set(
         warnings,
         editions,
         files: watched,
-        postgres: None,
         ignored_variables: Vec::new(),
-        matcher,
-        variants,
-        options,
+        router: Arc::new(Router { matcher, variants }),
+        guarded,
         upstream_options,
         principal_fields,
     })

@@ -1,0 +1,143 @@
+//! The released key rules, which cannot express the fingerprint mode `media-type`.
+
+use std::time::SystemTime;
+
+use oncegate_core::Operation;
+
+use crate::comparison::BodyComparison;
+use crate::json::JsonPointer;
+use crate::key_rule::{self as own, OldKeys as OwnOldKeys, ScopeSource};
+
+/// The settings that determine the identity and fingerprint of a request. Two routes with equal
+/// rules and equal plugins find each other's records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KeyRule<'a> {
+    /// Part of the identity.
+    pub operation: &'a Operation,
+    /// The names of the key plugins, in the order in which they are called.
+    pub plugins: &'a [String],
+    /// The source of the scope.
+    pub scope: &'a ScopeSource,
+    /// What must be equal in two requests with the same key.
+    pub fingerprint: &'a FingerprintRule,
+}
+
+impl<'a> KeyRule<'a> {
+    /// Returns this rule with another fingerprint.
+    pub fn with_fingerprint(self, fingerprint: &'a FingerprintRule) -> Self {
+        Self { fingerprint, ..self }
+    }
+}
+
+/// What must be equal in two requests with the same key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FingerprintRule {
+    /// How bodies are compared.
+    pub mode: FingerprintMode,
+    /// Additional headers to compare: in lower case, sorted and deduplicated.
+    pub headers: Vec<String>,
+}
+
+/// How bodies are compared.
+#[deprecated(since = "0.4.0", note = "it cannot express the mode `media-type`")]
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum FingerprintMode {
+    /// Byte for byte.
+    Raw,
+    /// As canonical JSON (RFC 8785), which ignores whitespace and the order of members.
+    Json {
+        /// The members that are not compared.
+        ignore: Vec<JsonPointer>,
+    },
+    /// Part by part, ignoring the multipart boundary.
+    Multipart,
+}
+
+/// How old keys are handled after a change of a route's [`KeyRule`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Overlap {
+    /// `overlap` is not set, so such a change is refused.
+    Unsaid,
+    /// Old keys are forgotten, so a retry with one runs again.
+    Forget,
+    /// Requests are also looked up by the old rule.
+    Until(Box<OldKeys>),
+}
+
+/// The previous key rule of a route, and the end of its overlap.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OldKeys {
+    /// The latest time for a retry with an old key. It is absolute, so that all gateways agree on
+    /// it, also after a restart.
+    pub until: SystemTime,
+    /// The previous operation.
+    pub operation: Operation,
+    /// The previous plugins, under their current names.
+    pub plugins: Vec<String>,
+    /// The previous scope.
+    pub scope: ScopeSource,
+    /// The previous fingerprint.
+    pub fingerprint: FingerprintRule,
+}
+
+impl OldKeys {
+    /// The old rule.
+    pub fn rule(&self) -> KeyRule<'_> {
+        KeyRule {
+            operation: &self.operation,
+            plugins: &self.plugins,
+            scope: &self.scope,
+            fingerprint: &self.fingerprint,
+        }
+    }
+}
+
+common_fields! {
+    old_keys:
+    until, operation, plugins, scope
+}
+
+impl FingerprintRule {
+    pub(super) fn of(rule: &own::FingerprintRule) -> Option<Self> {
+        let mode = match &rule.body {
+            BodyComparison::Raw => FingerprintMode::Raw,
+            BodyComparison::Json { ignore } => FingerprintMode::Json { ignore: ignore.clone() },
+            BodyComparison::Multipart => FingerprintMode::Multipart,
+            BodyComparison::MediaType { .. } => return None,
+        };
+        Some(Self { mode, headers: rule.headers.clone() })
+    }
+
+    pub(super) fn to_own(&self) -> own::FingerprintRule {
+        let body = match &self.mode {
+            FingerprintMode::Raw => BodyComparison::Raw,
+            FingerprintMode::Json { ignore } => BodyComparison::Json { ignore: ignore.clone() },
+            FingerprintMode::Multipart => BodyComparison::Multipart,
+        };
+        own::FingerprintRule { body, headers: self.headers.clone() }
+    }
+}
+
+impl Overlap {
+    pub(super) fn of(overlap: &own::Overlap) -> Option<Self> {
+        Some(match overlap {
+            own::Overlap::Unsaid => Self::Unsaid,
+            own::Overlap::Forget => Self::Forget,
+            own::Overlap::Until(old) => {
+                let fingerprint = FingerprintRule::of(&old.fingerprint)?;
+                Self::Until(Box::new(old_keys!(old => OldKeys { fingerprint })))
+            }
+        })
+    }
+
+    pub(super) fn to_own(&self) -> own::Overlap {
+        match self {
+            Self::Unsaid => own::Overlap::Unsaid,
+            Self::Forget => own::Overlap::Forget,
+            Self::Until(old) => {
+                let fingerprint = old.fingerprint.to_own();
+                own::Overlap::Until(Box::new(old_keys!(old => OwnOldKeys { fingerprint })))
+            }
+        }
+    }
+}

@@ -1,0 +1,7 @@
+//! Reads the policy files, merges the environment, and runs the validation.
+
+pub use oncegate_config::files::{FILE_BYTES_MAX, FILES_MAX};
+
+pub use super::functions::{LoadedConfig, load, load_policy_set};
+pub use crate::deprecated::{Loaded, requests};
+pub use crate::loader::Source;

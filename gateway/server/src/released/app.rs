@@ -1,0 +1,36 @@
+//! Starts a gateway, or opens its store, from released settings.
+
+use oncegate_policy::{LoadedConfig, Settings, settings};
+
+use super::generation::Generation;
+use crate::app::reload::WatchedFiles;
+use crate::app::{self, App};
+use crate::fleet::history::EarlierKeys;
+use crate::fleet::moving;
+use crate::rules::epoch::Review;
+
+impl App {
+    /// Builds the gateway and starts to listen. `watched` are the policy files to reload, if there
+    /// are any. SIGTERM or SIGINT ends the start with the error [`Interrupted`](app::Interrupted).
+    pub async fn start(
+        loaded: LoadedConfig,
+        watched: Option<WatchedFiles>,
+        earlier: EarlierKeys,
+    ) -> anyhow::Result<Self> {
+        app::start((&loaded).into(), watched, earlier).await
+    }
+}
+
+/// Opens a store for `oncegate store`.
+pub async fn open_side(settings: &settings::Store) -> anyhow::Result<moving::Side> {
+    app::open_side(&settings.into(), true).await
+}
+
+/// Compares these policies with those in the store's history, as a start would. `None` if the store
+/// has no history.
+pub async fn review_start(
+    after: &Generation,
+    settings: &Settings,
+) -> anyhow::Result<Option<Review>> {
+    app::review_start(&after.own, &settings.into()).await
+}
