@@ -92,7 +92,7 @@ impl Unfinished<'_> {
         let source = self.context.guard().scope_for(self.context.rule().scope, &self.parts.headers);
         // Check as 0.1.0 did. A credential that is refused today may have a record of 0.1.0, and
         // finding that needs the body.
-        let scope = scope_of(source, &output.view, Compat::V0_1);
+        let scope = scope_of(source, &output.view, Compat::WITH_WHOLE_CREDENTIALS);
         scope.map(drop).map_err(Problem::ScopeMissing)
     }
 
@@ -121,7 +121,7 @@ impl Unfinished<'_> {
         let mut verdict = None;
         for (rule, principal) in [(context.rule(), &caller.principal)].into_iter().chain(old) {
             let is_frozen = |name: &String| context.generation.frozen_plugin(name).is_some();
-            let frozen = rule.plugins.iter().any(is_frozen).then_some(Compat::V0_1);
+            let frozen = rule.plugins.iter().any(is_frozen).then_some(Compat::WITH_FROZEN_PLUGINS);
             for release in [Compat::Current].into_iter().chain(frozen) {
                 let (operation, params) = (rule.operation.as_str(), self.params.to_vec());
                 let content = body.clone().unwrap_or_default();

@@ -48,7 +48,7 @@ pub(super) fn read(
     all: &HeaderMap,
     release: Compat,
 ) -> Credential {
-    if release == Compat::V0_1 {
+    if release == Compat::WITH_WHOLE_CREDENTIALS {
         return Credential::Constant;
     }
     let is_authorization = name.ends_with("authorization");
@@ -135,7 +135,7 @@ fn signed_by_key(rest: &str, all: &HeaderMap, release: Compat) -> Credential {
         return Credential::Changing;
     }
     let (name, basis) = match name_before_date(rest).filter(|name| name.starts_with(first)) {
-        _ if release == Compat::V0_2 => (first, ScopeBasis::Name),
+        _ if release == Compat::WITH_CUT_KEY_NAMES => (first, ScopeBasis::Name),
         Some(name) => (name, ScopeBasis::Name),
         None if value == first => (value, ScopeBasis::Name),
         None => (value, ScopeBasis::UncertainName),

@@ -43,9 +43,9 @@ pub(crate) struct Derivation {
     pub(crate) basis: ScopeBasis,
     /// The client sent a key in the format of a derived key. It gets a separate identity.
     pub(crate) imitates_derived: bool,
-    /// Whether [`Compat::V0_1`] may give another identity.
+    /// Whether release 0.1.0 may give another identity.
     pub(crate) differs_in_0_1: bool,
-    /// Whether [`Compat::V0_2`] gives another identity.
+    /// Whether release 0.2.0 gives another identity.
     pub(crate) differs_in_0_2: bool,
 }
 
@@ -84,7 +84,7 @@ pub(crate) fn derivation_of(
     output: &PluginOutput,
     release: Compat,
 ) -> Result<Derivation, DerivationError> {
-    let compressed = (release == Compat::V0_1).then(|| output.view.as_sent()).flatten();
+    let compressed = release.reads_body_as_sent().then(|| output.view.as_sent()).flatten();
     let view = compressed.as_ref().unwrap_or(&output.view);
     let key = match &output.tracking.key {
         KeySource::Client(key) => key.clone(),
@@ -98,7 +98,7 @@ pub(crate) fn derivation_of(
         scope_of(source, view, release).map_err(DerivationError::NoScope)
     })?;
     let whose = scope_digest(&scope.framed, &narrowed);
-    let imitates_derived = release != Compat::V0_1
+    let imitates_derived = release.separates_sent_keys()
         && !output.is_derived()
         && has_derived_form(&key)
         && may_derive(settings.policy, rule.plugins);

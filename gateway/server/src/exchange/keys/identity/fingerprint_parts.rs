@@ -23,7 +23,7 @@ pub(crate) fn compared_parts(
     release: Compat,
 ) -> Result<Entries, PartError> {
     let PluginOutput { tracking, view, .. } = output;
-    let compressed = (release == Compat::V0_1).then(|| view.as_sent()).flatten();
+    let compressed = release.reads_body_as_sent().then(|| view.as_sent()).flatten();
     let view = compressed.as_ref().unwrap_or(view);
     if !tracking.fingerprint.is_empty() {
         let strict = strict_view(output, &tracking.fingerprint, view);
@@ -36,7 +36,7 @@ pub(crate) fn compared_parts(
         // No earlier release has this mode, so all identities get the same fingerprint.
         BodyComparison::MediaType { ignore } => return by_media_type(rule, ignore, output, limit),
     };
-    if release == Compat::V0_1 {
+    if release.compares_body_by_route() {
         let body = [by_route];
         let strict = strict_view(output, &body, view);
         return resolve(rule, &body, view, strict.as_ref().unwrap_or(view));

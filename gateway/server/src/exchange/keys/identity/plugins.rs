@@ -62,14 +62,8 @@ pub(crate) async fn run_plugins(
             );
             return Err(NoKey::Failed(Problem::PluginFailed("not-loaded")));
         };
-        let earlier = match release {
-            Compat::V0_1 => generation.frozen_plugin(name),
-            Compat::V0_2 => generation.plugin_of_0_2(name),
-            Compat::V0_3 => generation.plugin_of_0_3(name),
-            Compat::Current => None,
-        };
-        let plugin = earlier.unwrap_or(plugin);
-        let view = match release == Compat::V0_1 {
+        let plugin = release.plugin(generation, name).unwrap_or(plugin);
+        let view = match release.reads_body_as_sent() {
             true => Arc::clone(view),
             false => plugin.manifest().view(view, guard.max_body),
         };

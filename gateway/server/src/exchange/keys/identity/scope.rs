@@ -22,9 +22,9 @@ const USUAL_BYTES: usize = 96;
 pub(crate) struct FramedScope {
     pub(crate) framed: Vec<u8>,
     pub(crate) basis: ScopeBasis,
-    /// Whether [`Compat::V0_1`] gives other bytes.
+    /// Whether release 0.1.0 gives other bytes.
     pub(crate) differs_in_0_1: bool,
-    /// Whether [`Compat::V0_2`] gives other bytes.
+    /// Whether release 0.2.0 gives other bytes.
     pub(crate) differs_in_0_2: bool,
 }
 
@@ -53,7 +53,7 @@ pub(crate) fn scope_of(
         ScopeSource::Header(_) => {
             let name = source.header().unwrap_or_default();
             // HTTP/2 may send each cookie in its own header. Join them to get the same scope.
-            let cookies = match release != Compat::V0_1 && name == "cookie" {
+            let cookies = match release.joins_cookies() && name == "cookie" {
                 true => joined_cookies(&view.headers),
                 false => None,
             };
@@ -76,7 +76,12 @@ pub(crate) fn scope_of(
                     }
                     Credential::Stable(parts, scope_basis) => {
                         (basis, differs_in_0_1) = (basis.max(*scope_basis), true);
-                        let earlier = credential::read(name, value, &view.headers, Compat::V0_2);
+                        let earlier = credential::read(
+                            name,
+                            value,
+                            &view.headers,
+                            Compat::WITH_CUT_KEY_NAMES,
+                        );
                         differs_in_0_2 |= credential != earlier;
                         // A header name has no colon, so these tags cannot collide with one.
                         for (part, value) in parts {

@@ -58,7 +58,7 @@ pub(crate) fn callers_for_scope(
     let mut callers = Vec::new();
     for view in views_with_scope(settings, rule, scope).unwrap_or_default() {
         let output = PluginOutput { plugin: 0, tracking: tracking.clone(), view: Arc::new(view) };
-        let derivations = [Compat::Current, Compat::V0_1]
+        let derivations = [Compat::Current, Compat::WITH_WHOLE_CREDENTIALS]
             .map(|release| derivation_of(settings, rule, &output, release));
         callers.extend(derivations.into_iter().flatten().map(|derivation| derivation.scope));
     }

@@ -112,7 +112,7 @@ pub(super) fn add_fingerprints(
         let parts_by = |release| compared_parts(rule.fingerprint, output, limit, release);
         for (secret, _) in secrets(context, output) {
             let mut fingerprints = Vec::new();
-            for parts in [Compat::Current, Compat::V0_1].into_iter().flat_map(parts_by) {
+            for parts in Compat::FINGERPRINTS.into_iter().flat_map(parts_by) {
                 let shortened = fingerprint_of(&parts, secret, LargeValues::Shortened);
                 if fingerprints.contains(&shortened) {
                     continue;
@@ -203,7 +203,8 @@ impl Candidates {
         let at = at.unwrap_or(0);
         let is_derived = self.list[at].is_derived;
         let planned = |one: &Candidate| {
-            let is_earlier = one.release == Compat::V0_1 || one.planned.superseded.is_some();
+            let is_earlier =
+                one.release == Compat::WITH_FROZEN_PLUGINS || one.planned.superseded.is_some();
             let had_other_key = is_earlier && one.key != key;
             let mut planned = PlannedRecord { had_other_key, ..one.planned };
             if self.locks_superseded && planned.is_superseded_with_other_key() {
@@ -215,7 +216,8 @@ impl Candidates {
         let after = before.split_off(at + 1);
         let primary = before.remove(at);
         let mut plan = Plan::single(key, is_derived, primary);
-        if self.list.iter().any(|one| one.release == Compat::V0_2 && !has_record(one)) {
+        if self.list.iter().any(|one| one.release == Compat::WITH_CUT_KEY_NAMES && !has_record(one))
+        {
             plan.mark = TokenSuffix::Narrowed { is_derived };
         } else if let Some(identity) = self.searched_as {
             plan.mark = TokenSuffix::SearchedAs(identity);

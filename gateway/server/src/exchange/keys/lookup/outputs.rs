@@ -9,7 +9,7 @@ use oncegate_plugin_host::{self as plugin_host, DeriveError};
 use oncegate_policy::OldRuleUse;
 use oncegate_policy::internal::KeyRule;
 
-use super::superseded::{RELEASES, view_if_different};
+use super::superseded::view_if_different;
 use crate::base::pass_reason::PassReason;
 use crate::base::problem::Problem;
 use crate::exchange::keys::identity::{
@@ -84,7 +84,7 @@ pub(super) fn is_only_output(input: Input<'_>, output: &PluginOutput) -> bool {
     output.tracking.other.is_none()
         && overlap(context, Purpose::Identities).is_none()
         && !differs_in_0_1(context, called, view)
-        && RELEASES.into_iter().all(|release| {
+        && Compat::SUPERSEDED.into_iter().all(|release| {
             view_if_different(release, context, called, view, [output].into_iter()).is_none()
         })
 }
@@ -154,7 +154,7 @@ async fn by_rule<'a>(
         Err(NoKey::Refused(_) | NoKey::Unprotected(_)) => {}
     }
     let mut view = Arc::clone(view);
-    for release in RELEASES {
+    for release in Compat::SUPERSEDED {
         let outputs = list.iter().map(|listed| &listed.output);
         let Some(earlier) = view_if_different(release, context, called, &view, outputs) else {
             continue;
@@ -175,7 +175,7 @@ async fn by_rule<'a>(
     if !differs_in_0_1(context, called, &view) {
         return Ok(list);
     }
-    match run_unrecorded(context, rule.plugins, &view, Compat::V0_1).await {
+    match run_unrecorded(context, rule.plugins, &view, Compat::WITH_FROZEN_PLUGINS).await {
         // A built-in plugin that bypasses such requests only since 0.1.0 must not hide the client's
         // key.
         Ok(output) if is_bypassed && !output.is_derived() && has_frozen(context, called) => {

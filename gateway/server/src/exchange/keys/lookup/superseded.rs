@@ -14,7 +14,6 @@ use std::sync::Arc;
 
 use oncegate_core::{Fingerprint, OnUnknown};
 use oncegate_plugin_host as plugin_host;
-use oncegate_plugin_host::internal::{as_read_by_0_3, was_read_leniently};
 use oncegate_policy::internal::Guard;
 
 use super::plan::PlannedRecord;
@@ -23,9 +22,6 @@ use crate::exchange::request::context::Context;
 
 /// The attribute by which a built-in plugin names the first release that decides as it does.
 const KEY_SINCE: &str = "key-since";
-
-/// The releases that may have filed a request wrongly, the latest first.
-pub(super) const RELEASES: [Compat; 2] = [Compat::V0_3, Compat::V0_2];
 
 /// The request as `release` parses it, if that release may file it differently than the later ones.
 /// `called` are the plugins that have run, and `outputs` are theirs.
@@ -36,26 +32,18 @@ pub(super) fn view_if_different<'a>(
     view: &Arc<plugin_host::Request>,
     mut outputs: impl Iterator<Item = &'a PluginOutput>,
 ) -> Option<plugin_host::Request> {
-    let is_since = |output: &PluginOutput, releases: &[&str]| {
+    let misfiling = release.misfiling()?;
+    let is_corrected = |output: &PluginOutput| {
         let mut attributes = output.tracking.attributes.iter();
-        attributes.any(|(name, value)| name == KEY_SINCE && releases.contains(&value.as_str()))
+        attributes.any(|(name, value)| {
+            name == KEY_SINCE && misfiling.corrected_in.contains(&value.as_str())
+        }) || (misfiling.is_last_without_leniency && output.is_filed_leniently())
     };
     let plugins = called.iter().filter_map(|name| context.generation.plugin(name));
     let manifests = plugins.map(|plugin| plugin.manifest()).filter(|manifest| manifest.needs.body);
     let mut views = manifests.map(|manifest| manifest.view(view, context.guard().max_body));
-    match release {
-        Compat::V0_3 => {
-            let differs = outputs.any(|one| is_since(one, &["0.4.0"]) || one.is_filed_leniently())
-                || views.any(|view| was_read_leniently(&view));
-            differs.then(|| as_read_by_0_3(view))
-        }
-        Compat::V0_2 => {
-            let differs = outputs.any(|one| is_since(one, &["0.3.0", "0.4.0"]))
-                || views.any(|view| view.has_form_unknown_to_0_2());
-            differs.then(|| view.as_read_by_0_2())
-        }
-        Compat::V0_1 | Compat::Current => None,
-    }
+    let differs = outputs.any(is_corrected) || views.any(|view| (misfiling.is_misread)(&view));
+    differs.then(|| (misfiling.read)(view))
 }
 
 /// Whether the route relies on the upstream to recognise the forwarded key.
