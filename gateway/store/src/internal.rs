@@ -2,7 +2,7 @@
 //!
 //! The macros write those methods of a store or a wrapper that differ only in their signature.
 
-pub use crate::metadata::MemoKind;
+pub use crate::metadata::{MemoKind, names as metadata_names};
 pub use crate::postgres::{PostgresConfig, PostgresStore, TableCreation};
 pub use crate::{__event_methods as event_methods, __forward as forward, __signature as signature};
 

@@ -4,6 +4,8 @@
 //! new value, or one of a later release, is kept safe without an entry. A new lock needs one: a copy cannot
 //! read how long a value has left, and gives it a long lifetime.
 
+pub mod names;
+
 /// What a store and a copy do with a metadata value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemoKind {
@@ -25,19 +27,19 @@ impl MemoKind {
         };
         match name {
             // The marks and the lock of a move, and what an embedded store knows about its directory.
-            "move-lock" | "namespace" | "backup" => Self::OfStore,
-            _ if is_numbered("move-", 1) => Self::OfStore,
+            names::MOVE_LOCK | names::NAMESPACE | names::BACKUP => Self::OfStore,
+            _ if is_numbered(names::MOVE_MARK_PREFIX, 1) => Self::OfStore,
             // The gateways and their profiles.
-            "fleet" => Self::Rebuilt,
-            _ if name.starts_with("profile-") => Self::Rebuilt,
+            names::MEMBER_LIST => Self::Rebuilt,
+            _ if name.starts_with(names::PROFILE_PREFIX) => Self::Rebuilt,
             // The index of unknown outcomes.
-            "unknown-head" => Self::Rebuilt,
-            _ if is_numbered("unknown-", 2) => Self::Rebuilt,
+            names::UNKNOWN_HEAD => Self::Rebuilt,
+            _ if is_numbered(names::UNKNOWN_BUCKET_PREFIX, 2) => Self::Rebuilt,
             // Locks that only save background work.
-            "unknown-scan" => Self::Rebuilt,
-            _ if name.starts_with("unknown-probes-") => Self::Rebuilt,
+            names::SCAN_LOCK => Self::Rebuilt,
+            _ if name.starts_with(names::PROBE_LOCK_PREFIX) => Self::Rebuilt,
             // What each caller has been told. Without it, a repeat is a duplicate.
-            _ if is_numbered("deliveries-", 32) => Self::Rebuilt,
+            _ if is_numbered(names::DELIVERIES_PREFIX, 32) => Self::Rebuilt,
             _ => Self::OfRecords,
         }
     }

@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 use arc_swap::ArcSwap;
 use oncegate_policy::internal::Settings;
 use oncegate_store::Error;
+use oncegate_store::internal::metadata_names::MEMBER_LIST;
 use tokio::sync::{Mutex, Notify};
 use tokio_util::sync::CancellationToken;
 
@@ -28,7 +29,6 @@ use crate::base::clock::seconds as now;
 use crate::base::periodic;
 use crate::records::metadata::Update;
 
-pub(crate) const ROSTER: &str = "fleet";
 const ROSTER_KEPT: Duration = Duration::from_secs(400 * 24 * 60 * 60);
 /// The seconds between rounds in a small fleet.
 const EVERY_MIN: u64 = 2;
@@ -131,7 +131,7 @@ impl Membership {
     /// Reads the roster again, without a write.
     pub(crate) async fn refresh(&self) -> Result<(), Error> {
         let mut state = self.state.lock().await;
-        let roster = Roster::parse(self.handle.store.memo(ROSTER).await?.as_deref());
+        let roster = Roster::parse(self.handle.store.memo(MEMBER_LIST).await?.as_deref());
         // After a loss of data, the next round fills the roster again.
         if roster.members.contains_key(&self.handle.id) {
             self.snapshot.store(state.snapshot(&self.handle, roster).await);
@@ -187,7 +187,7 @@ impl State {
     async fn write(&mut self, handle: &Handle, trace: Option<u64>) -> Result<Roster, Error> {
         self.describe_policy(handle).await;
         self.store_profile(handle).await;
-        let mut update = Update::new(&handle.store, ROSTER);
+        let mut update = Update::new(&handle.store, MEMBER_LIST);
         loop {
             let mut roster = Roster::parse(update.read().await?);
             let was_lost = self.own.beat > 0 && !roster.members.contains_key(&handle.id);

@@ -16,6 +16,7 @@ use std::time::{Duration, SystemTime};
 use oncegate_core::{Fence, Operation, Timestamp};
 use oncegate_policy::internal::{PolicySet, Route};
 use oncegate_store::Error;
+use oncegate_store::internal::metadata_names::RECEIPTS;
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
@@ -27,7 +28,6 @@ use crate::base::{clock, periodic};
 use crate::records::metadata::Update;
 use crate::rules::generation::Generation;
 
-const NAME: &str = "receipts";
 /// How often a gateway whose policy has receipts looks for the findings of others.
 const READ_EVERY: Duration = Duration::from_secs(2);
 /// No record is kept longer.
@@ -170,7 +170,7 @@ impl ReceiptTrust {
     /// Merges the store's findings with this gateway's, and writes those that the store lacks. Call it before
     /// a resend: another gateway may have just found that the upstream keeps no receipts.
     pub(crate) async fn share(&self) -> Result<(), Error> {
-        let mut update = Update::new(&self.handle.store, NAME);
+        let mut update = Update::new(&self.handle.store, RECEIPTS);
         loop {
             let stored: Findings = match update.read().await?.map(serde_json::from_slice) {
                 None => Findings::new(),

@@ -18,13 +18,14 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use oncegate_core::{Timestamp, UnknownReason};
+use oncegate_store::internal::metadata_names::UNKNOWN_HEAD;
 use oncegate_store::{Error, Listing, ScanFilter};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use self::sealing::KeyChange;
 use self::write::{BUCKETS_AT_ONCE, bucket_name};
-pub(crate) use self::write::{HEAD, peek, want_scan};
+pub(crate) use self::write::{peek, want_scan};
 use super::membership::Membership;
 use super::receipts::{ReceiptTrust, Resendable};
 use crate::base::{clock, periodic};
@@ -198,7 +199,7 @@ impl UnknownOutcomes {
         let (store, index) = (&self.store, &self.store.unknown);
         let _reading = index.reading.lock().await;
         let (before, began) = (index.copy.load_full(), Instant::now());
-        let head = Head::parse(store.memo(HEAD).await?.as_deref());
+        let head = Head::parse(store.memo(UNKNOWN_HEAD).await?.as_deref());
         if head == before.head && !before.buckets.is_empty() {
             index.was_read(began);
             return Ok(());

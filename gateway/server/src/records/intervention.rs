@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use oncegate_core::{Fence, Identity, Record, State, Timestamp, TombstoneReason, UnknownReason};
 use oncegate_store::Error;
+use oncegate_store::internal::metadata_names::{ERASED_PREFIX, REMOVED_PREFIX};
 
 use super::label;
 use super::metered::MeteredStore;
@@ -40,8 +41,8 @@ impl Removal {
     }
 }
 
-fn name(kind: &str, identity: &Identity, fence: Fence) -> String {
-    format!("{kind}-{}-{}", identity.to_hex(), fence.0)
+fn name(prefix: &str, identity: &Identity, fence: Fence) -> String {
+    format!("{prefix}{}-{}", identity.to_hex(), fence.0)
 }
 
 /// Whether the owner of this record may still send a command.
@@ -84,7 +85,8 @@ pub(crate) async fn note_removal(
     if is_recent(record, now) {
         let text = if has_ending(record) { AFTER_ENDING } else { BEFORE_ENDING };
         let _counted =
-            write(store, &name("removed", identity, record.claim.fence), text, NOTE_KEPT).await;
+            write(store, &name(REMOVED_PREFIX, identity, record.claim.fence), text, NOTE_KEPT)
+                .await;
     }
 }
 
@@ -94,7 +96,7 @@ pub(crate) async fn removal(
     identity: &Identity,
     fence: Fence,
 ) -> Result<Option<Removal>, Error> {
-    Ok(match store.memo(&name("removed", identity, fence)).await?.as_deref() {
+    Ok(match store.memo(&name(REMOVED_PREFIX, identity, fence)).await?.as_deref() {
         Some(BEFORE_ENDING) => Some(Removal::BeforeEnding),
         Some(AFTER_ENDING) => Some(Removal::AfterEnding),
         Some(_) | None => None,
@@ -115,7 +117,7 @@ pub(crate) async fn note_erasure(
     identity: &Identity,
     fence: Fence,
 ) -> Result<(), Error> {
-    write(store, &name("erased", identity, fence), b"erased", ERASURE_KEPT).await
+    write(store, &name(ERASED_PREFIX, identity, fence), b"erased", ERASURE_KEPT).await
 }
 
 /// Whether the record with this fence was erased before its outcome was known.
@@ -124,7 +126,7 @@ pub(crate) async fn was_erased(
     identity: &Identity,
     fence: Fence,
 ) -> Result<bool, Error> {
-    Ok(store.memo(&name("erased", identity, fence)).await?.is_some())
+    Ok(store.memo(&name(ERASED_PREFIX, identity, fence)).await?.is_some())
 }
 
 /// Erases what a late write has stored, if the record has a note of an erasure.

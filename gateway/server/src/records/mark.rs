@@ -18,6 +18,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
+use oncegate_store::internal::metadata_names::MOVE_MARK_PREFIX;
 use oncegate_store::{Certainty, Error, ErrorKind};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -30,7 +31,7 @@ pub(crate) const COPIES: usize = 8;
 
 /// The name of one copy in the store's metadata.
 pub(crate) fn name(copy: usize) -> String {
-    format!("move-{copy}")
+    format!("{MOVE_MARK_PREFIX}{copy}")
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use oncegate_core::{Identity, Timestamp};
 use oncegate_store::Error;
+use oncegate_store::internal::metadata_names::RESOLVERS_PREFIX;
 use serde::{Deserialize, Serialize};
 
 use super::metadata;
@@ -35,7 +36,7 @@ pub(crate) struct Resolved {
 }
 
 fn bucket_of(identity: &Identity) -> String {
-    format!("resolvers-{:02x}", identity.0[0] % BUCKETS)
+    format!("{RESOLVERS_PREFIX}{:02x}", identity.0[0] % BUCKETS)
 }
 
 /// Call it after the store has confirmed the resolutions. A failure is counted, and loses only the names.

@@ -19,7 +19,7 @@ use crate::{Certainty, Error, ErrorKind};
 const BATCH_BYTES: usize = 4 << 20;
 
 /// The name of a metadata value that each backup has, so that it can be told from the original.
-pub const BACKUP_MEMO: &str = "backup";
+pub const BACKUP_MEMO: &str = crate::metadata::names::BACKUP;
 
 /// The size of a finished backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -12,6 +12,7 @@ use oncegate_core::internal::deliveries::{Deliveries, ExecutionId};
 use oncegate_core::{Framer, Identity, OwnerToken, Record, ReserveVerdict, State, Timestamp, hex};
 use oncegate_plugin_host as plugin_host;
 use oncegate_store::Error;
+use oncegate_store::internal::metadata_names::DELIVERIES_PREFIX;
 use sha2::{Digest, Sha256};
 use tokio::time::timeout;
 
@@ -229,5 +230,5 @@ fn name(context: &Context, caller: &ScopeDigest) -> String {
     Framer::new(|bytes| hasher.update(bytes))
         .part("deliveries", Some(context.gateway.namespace.as_bytes()))
         .part("caller", Some(caller));
-    format!("deliveries-{}", hex(&hasher.finalize()[..size_of::<ScopeDigest>()]))
+    format!("{DELIVERIES_PREFIX}{}", hex(&hasher.finalize()[..size_of::<ScopeDigest>()]))
 }

@@ -18,6 +18,7 @@ use oncegate_core::internal::backoff::Backoff;
 use oncegate_core::{Fence, Identity, Operation, UnknownReason};
 use oncegate_policy::Probe;
 use oncegate_policy::internal::{PolicySet, Route};
+use oncegate_store::internal::metadata_names::PROBE_LOCK_PREFIX;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -139,7 +140,8 @@ async fn run_operation(gateway: Arc<Gateway>, operation: Operation) {
                 // A gateway that can free no key must not keep the duty from one that can.
                 let can_free = has_control();
                 let suffix = if can_free { "" } else { "+no-control" };
-                let duty = Duty::new(&gateway.store, format!("unknown-probes-{operation}{suffix}"));
+                let duty =
+                    Duty::new(&gateway.store, format!("{PROBE_LOCK_PREFIX}{operation}{suffix}"));
                 duty.hold(async {
                     is_on_duty.store(true, Ordering::Relaxed);
                     while has_kept_keys(&gateway, &operation) && has_control() == can_free {

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use oncegate_store::Error;
+use oncegate_store::internal::metadata_names::{POLICY_HISTORY, RULES_PREFIX};
 
 use crate::base::clock;
 use crate::fleet::handle::Handle;
@@ -14,7 +15,6 @@ use crate::rules::epoch::stored::{StoredRules, secrets_of};
 use crate::rules::generation::Generation;
 
 const REGISTER_EVERY: Duration = Duration::from_secs(10);
-pub(crate) const REGISTER: &str = "register";
 pub(crate) const REGISTER_KEPT: Duration = Duration::from_secs(400 * DAY);
 /// Rule sets are kept this much longer than their records, to allow a return to them.
 pub(crate) const RULES_LONGER: Duration = Duration::from_secs(30 * DAY);
@@ -27,7 +27,7 @@ const DAY: u64 = 24 * 60 * 60;
 const MERGES_MAX: usize = 8;
 
 pub(crate) fn rules_of(set: &str) -> String {
-    format!("rules-{set}")
+    format!("{RULES_PREFIX}{set}")
 }
 
 /// The register, and the rule sets that it names.
@@ -54,7 +54,7 @@ pub(crate) async fn load(store: &MeteredStore) -> Result<Option<StoredHistory>, 
 }
 
 pub(super) async fn read(store: &MeteredStore) -> Result<Option<Register>, Error> {
-    let text = store.memo(REGISTER).await?;
+    let text = store.memo(POLICY_HISTORY).await?;
     Ok(text.and_then(|text| parse(&text)))
 }
 
@@ -171,7 +171,7 @@ impl RuleSet {
         register.mark_used(&self.set, &self.secrets, clock::seconds());
         for _ in 0..MERGES_MAX {
             let text = serde_json::to_vec(&register).unwrap_or_default();
-            let replaced = store.put_memo(REGISTER, text, REGISTER_KEPT).await?;
+            let replaced = store.put_memo(POLICY_HISTORY, text, REGISTER_KEPT).await?;
             let theirs = replaced.and_then(|text| parse(&text));
             let theirs = theirs.inspect(|theirs| note_writer(membership, theirs));
             if !theirs.is_some_and(|theirs| register.merge(theirs)) {

@@ -7,6 +7,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use oncegate_store::internal::metadata_names::PROFILE_PREFIX;
+
 use super::compare::{self, Difference, Group};
 use super::profile::Profile;
 use super::roster::{Member, Roster};
@@ -36,7 +38,7 @@ struct Known {
 
 /// The name of a profile's metadata value.
 pub(super) fn profile_name(digest: &str) -> String {
-    format!("profile-{digest}")
+    format!("{PROFILE_PREFIX}{digest}")
 }
 
 impl Differences {

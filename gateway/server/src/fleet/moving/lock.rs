@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use oncegate_core::Timestamp;
+use oncegate_store::internal::metadata_names::MOVE_LOCK;
 use tokio::sync::Mutex;
 use tokio::time::sleep;
 
 use super::side::{Progress, Refused, Side, refuse};
 use crate::records::lock::{self, while_renewing};
 
-pub(super) const NAME: &str = "move-lock";
 const HELD_FOR: Duration = Duration::from_secs(10);
 /// Less than [`HELD_FOR`], because the clocks of a cluster's nodes may differ.
 const WRITES_FOR: Duration = Duration::from_secs(8);
@@ -30,12 +30,12 @@ pub(super) struct Lock<'a> {
 
 impl<'a> Lock<'a> {
     pub(super) async fn take(side: &'a Side, progress: &dyn Fn(Progress)) -> Result<Self> {
-        let lock = lock::Lock::new(&side.metered, NAME.to_owned(), HELD_FOR);
+        let lock = lock::Lock::new(&side.metered, MOVE_LOCK.to_owned(), HELD_FOR);
         let (began, mut is_announced) = (Instant::now(), false);
         loop {
             let (sent, time) = (Instant::now(), side.time().await?);
             // An embedded store is open in one process only, so its holder has ended.
-            let holder = if side.is_shared { None } else { side.memo(NAME).await? };
+            let holder = if side.is_shared { None } else { side.memo(MOVE_LOCK).await? };
             if side.call(lock.take_from(holder)).await? {
                 return Ok(Self { side, lock, renewed: Mutex::new((sent, time)) });
             }
@@ -79,6 +79,6 @@ impl<'a> Lock<'a> {
 
     /// Whether `other` has this lock too, and so is the same store under another address.
     pub(super) async fn is_in(&self, other: &Side) -> Result<bool> {
-        Ok(other.memo(NAME).await? == self.lock.token())
+        Ok(other.memo(MOVE_LOCK).await? == self.lock.token())
     }
 }

@@ -10,13 +10,15 @@ use std::time::Duration;
 use anyhow::Result;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use oncegate_store::internal::MemoKind;
+use oncegate_store::internal::metadata_names::{
+    MEMBER_LIST, NAMESPACE, POLICY_HISTORY, RULES_PREFIX,
+};
 use oncegate_store::{BACKUP_MEMO, LEDGER_HOURS, LedgerPage};
 use tokio::try_join;
 
 use super::lock::Lock;
-use super::side::{FOR_GOOD, NAMESPACE, Side};
-use crate::fleet::history::writer::{REGISTER, REGISTER_KEPT, RULES_LONGER, rules_of};
-use crate::fleet::membership::ROSTER;
+use super::side::{FOR_GOOD, Side};
+use crate::fleet::history::writer::{REGISTER_KEPT, RULES_LONGER, rules_of};
 use crate::fleet::membership::roster::Roster;
 use crate::rules::epoch::register::Register;
 use crate::rules::epoch::stored::StoredRules;
@@ -27,7 +29,7 @@ const PAGES_AT_ONCE: usize = 64;
 const MICROS_PER_SECOND: u64 = 1_000_000;
 
 async fn register(side: &Side) -> Result<Option<Register>> {
-    Ok(side.memo(REGISTER).await?.and_then(|text| serde_json::from_slice(&text).ok()))
+    Ok(side.memo(POLICY_HISTORY).await?.and_then(|text| serde_json::from_slice(&text).ok()))
 }
 
 /// See [`crate::records::mark::Mark::origin`].
@@ -50,7 +52,7 @@ pub(super) async fn has_old_gateways(side: &Side) -> Result<bool> {
     let now = side.time().await?.0 / MICROS_PER_SECOND;
     let is_recent = |seen: u64| seen.saturating_add(RECENT) >= now;
     let is_old = |register: Register| !register.writer_is_listed && is_recent(register.latest());
-    let roster = Roster::parse(side.memo(ROSTER).await?.as_deref());
+    let roster = Roster::parse(side.memo(MEMBER_LIST).await?.as_deref());
     Ok(register(side).await?.is_some_and(is_old) || roster.unlisted_seen().is_some_and(is_recent))
 }
 
@@ -72,7 +74,8 @@ pub(super) async fn copy_history(source: &Side, target: &Side) -> Result<()> {
         // No gateway of an earlier release has written it to the target.
         register.writer_is_listed = true;
     }
-    put(REGISTER, register.and_then(|it| serde_json::to_vec(&it).ok()), REGISTER_KEPT).await?;
+    put(POLICY_HISTORY, register.and_then(|it| serde_json::to_vec(&it).ok()), REGISTER_KEPT)
+        .await?;
     if !target.is_shared {
         put(NAMESPACE, Some(target.namespace.clone().into_bytes()), FOR_GOOD).await?;
     }
@@ -84,7 +87,7 @@ pub(super) async fn copy_history(source: &Side, target: &Side) -> Result<()> {
 pub(super) async fn copy_others(source: &Side, target: &Side, lock: &Lock<'_>) -> Result<()> {
     let (ours, theirs) =
         try_join!(source.call(source.store.memo_names()), target.call(target.store.memo_names()))?;
-    let is_history = |name: &str| name == REGISTER || name.starts_with(&rules_of(""));
+    let is_history = |name: &str| name == POLICY_HISTORY || name.starts_with(RULES_PREFIX);
     let mut names: BTreeSet<String> = ours.into_iter().chain(theirs).collect();
     names.retain(|name| MemoKind::of(name) == MemoKind::OfRecords && !is_history(name));
     for name in names {
@@ -122,18 +125,17 @@ pub(super) async fn copy_ledger(source: &Side, target: &Side, lock: &Lock<'_>) -
 
 #[cfg(test)]
 mod tests {
-    use super::super::lock;
+    use oncegate_store::internal::metadata_names::{MOVE_LOCK, UNKNOWN_HEAD};
+
     use super::*;
-    use crate::fleet::unknown::HEAD;
     use crate::records::mark;
 
-    /// The store knows these names only as text.
     #[test]
     fn what_describes_one_store_or_its_gateways_is_not_copied() {
         let marks = (0..mark::COPIES).map(mark::name);
-        for name in marks.chain([lock::NAME, NAMESPACE, BACKUP_MEMO].map(str::to_owned)) {
+        for name in marks.chain([MOVE_LOCK, NAMESPACE, BACKUP_MEMO].map(str::to_owned)) {
             assert_eq!(MemoKind::of(&name), MemoKind::OfStore, "{name}");
         }
-        assert_eq!([ROSTER, HEAD].map(MemoKind::of), [MemoKind::Rebuilt; 2]);
+        assert_eq!([MEMBER_LIST, UNKNOWN_HEAD].map(MemoKind::of), [MemoKind::Rebuilt; 2]);
     }
 }

@@ -6,13 +6,12 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
 use oncegate_core::{Identity, Timestamp};
+use oncegate_store::internal::metadata_names::NAMESPACE;
 use oncegate_store::{Error, RawStore};
 
 use crate::records::metadata;
 use crate::records::metered::MeteredStore;
 
-/// The name of the metadata value in which an embedded store has its gateway's namespace.
-pub(super) const NAMESPACE: &str = "namespace";
 /// The lifetime of metadata that must not expire.
 pub(super) const FOR_GOOD: Duration = Duration::from_secs(50 * 365 * 24 * 60 * 60);
 

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use oncegate_store::internal::metadata_names::NAMESPACE;
 use oncegate_store::{BACKUP_MEMO, Error};
 use tokio_util::sync::CancellationToken;
 
-use super::side::{FOR_GOOD, NAMESPACE};
+use super::side::FOR_GOOD;
 use crate::base::periodic;
 use crate::fleet::handle::Handle;
 use crate::fleet::ledger::Ledger;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use oncegate_core::Identity;
+use oncegate_store::internal::metadata_names::SCAN_LOCK;
 use oncegate_store::{Error, Listing, ScanFilter};
 use tokio::time::Instant;
 
@@ -15,7 +16,6 @@ use crate::fleet::resolution;
 use crate::records::metered::MeteredStore;
 use crate::records::unknown_index::{Check, Scan, Snapshot};
 
-const DUTY: &str = "unknown-scan";
 /// A scan without a known reason, for what nobody notices: a failover that lost a write of the index.
 const SCAN_EVERY: u64 = 6 * 3600;
 /// The shortest pause, in seconds, while a reason lasts: gateways of an earlier release, or gaps.
@@ -72,7 +72,7 @@ pub(super) async fn if_due(
         read.await?;
         if due() { scan(store, membership, &copy.load_full()).await } else { Ok(()) }
     };
-    if let Some(Err(error)) = Duty::new(store, DUTY.to_owned()).hold(work).await {
+    if let Some(Err(error)) = Duty::new(store, SCAN_LOCK.to_owned()).hold(work).await {
         tracing::warn!(%error, "the scan for unknown outcomes failed; it is tried again");
     }
 }

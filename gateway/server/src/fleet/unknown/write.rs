@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use futures::{StreamExt as _, stream};
 use oncegate_core::{Identity, Record, State, Timestamp, UnknownReason};
+use oncegate_store::internal::metadata_names::{UNKNOWN_BUCKET_PREFIX, UNKNOWN_HEAD};
 use oncegate_store::{Error, ErrorKind};
 use tokio::time::Instant;
 
@@ -19,7 +20,6 @@ use crate::records::metadata::{self, Update};
 use crate::records::metered::MeteredStore;
 use crate::records::unknown_index::{BUCKETS, Bucket, Check, Entry, Head};
 
-pub(crate) const HEAD: &str = "unknown-head";
 pub(super) const BUCKETS_AT_ONCE: usize = 16;
 /// How many records of one bucket are read at a time. Each may have a large answer.
 const READS_AT_ONCE: usize = 8;
@@ -35,7 +35,7 @@ const UNREADABLE_EVERY: Duration = Duration::from_secs(60);
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 pub(super) fn bucket_name(bucket: usize) -> String {
-    format!("unknown-{bucket:02x}")
+    format!("{UNKNOWN_BUCKET_PREFIX}{bucket:02x}")
 }
 
 /// Makes the pending checks that are due at `now`; all of them without it.
@@ -178,7 +178,7 @@ pub(super) async fn change_head(
     store: &MeteredStore,
     change: impl Fn(&mut Head),
 ) -> Result<(), Error> {
-    metadata::update(store, HEAD, KEPT_MAX, |stored| {
+    metadata::update(store, UNKNOWN_HEAD, KEPT_MAX, |stored| {
         let mut head = Head::parse(stored);
         change(&mut head);
         Some(serde_json::to_vec(&head).unwrap_or_default())
