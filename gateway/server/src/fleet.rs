@@ -1,9 +1,9 @@
 //! What gateways keep in the store beside the records, for each other and for operators. No request waits
 //! for this work, and it knows of no request.
 
-pub(crate) mod duty;
 pub(crate) mod handle;
 pub(crate) mod history;
+pub(crate) mod leader_lock;
 pub(crate) mod ledger;
 pub(crate) mod membership;
 pub mod moving;
@@ -63,7 +63,7 @@ impl Fleet {
 
     /// Tells the other gateways about this one, and keeps doing so until `stop` fires.
     pub(crate) async fn start(&self, sealing: SealingGate, stop: &CancellationToken) {
-        // Before the register is written, which removes the trace of an earlier release.
+        // Before the policy history is written, which removes the trace of an earlier release.
         self.membership.start(sealing, stop).await;
         self.history.start(stop).await;
         moving::watch::start(&self.handle.store, Arc::clone(&self.ledger), stop);
@@ -77,6 +77,6 @@ impl Fleet {
         let is_flushed = timeout(limit, self.unknown.flush()).await;
         drop(timeout(limit, self.membership.leave(is_flushed == Ok(true))).await);
         drop(timeout(limit, self.ledger.flush()).await);
-        drop(timeout(limit, self.history.write_register()).await);
+        drop(timeout(limit, self.history.write_history()).await);
     }
 }

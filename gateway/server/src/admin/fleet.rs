@@ -11,14 +11,14 @@ use crate::base::clock::{YEAR_10000, from_seconds};
 use crate::exchange::gateway::Gateway;
 use crate::rules::epoch::format_time;
 
-/// If the store takes longer, or is unavailable, the answer shows the roster as it was last read.
+/// If the store takes longer, or is unavailable, the answer shows the member list as it was last read.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) async fn show(State(gateway): State<Arc<Gateway>>) -> Json<Value> {
     let membership = &gateway.fleet.membership;
     drop(tokio::time::timeout(REFRESH_TIMEOUT, membership.refresh()).await);
     let snapshot = membership.snapshot.load_full();
-    let mut members: Vec<_> = snapshot.roster.listed().collect();
+    let mut members: Vec<_> = snapshot.member_list.listed().collect();
     members.sort_by_key(|&(_, member)| (member.state(), &member.name, member.since));
     let gateways = members.into_iter().map(|(id, member)| {
         json!({
@@ -42,7 +42,7 @@ pub(super) async fn show(State(gateway): State<Arc<Gateway>>) -> Json<Value> {
     });
     Json(json!({
         "gateways": gateways.collect::<Vec<_>>(),
-        "has_unlisted": snapshot.roster.unlisted_since().is_some(),
+        "has_unlisted": snapshot.member_list.unlisted_since().is_some(),
         "differences": differences.collect::<Vec<_>>(),
     }))
 }

@@ -13,7 +13,7 @@ use crate::telemetry::audit::Audit;
 use crate::telemetry::metrics::Metrics;
 
 pub(crate) struct Handle {
-    /// The random name of this process, in heartbeats and in the roster.
+    /// The random name of this process, in heartbeats and in the member list.
     pub(crate) id: String,
     pub(crate) store: Arc<MeteredStore>,
     /// Whether other gateways can use the same store.

@@ -2,7 +2,7 @@
 //!
 //! - The **rule sets** of recent policies. A start is reviewed against them
 //!   ([`History::review_start`]).
-//! - The **register**: when each rule set was used, and since when the store is in use.
+//! - The **policy history**: when each rule set was used, and since when the store is in use.
 //! - A **heartbeat** of each gateway, every second. If it disappears, the store was emptied or
 //!   restored. The gateway reports that and keeps serving: refusing requests would not bring the
 //!   records back.
@@ -24,7 +24,7 @@ use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use self::heartbeat::{HEARTBEAT_INTERVAL, Heartbeats, Loss, confirmed, describe_loss};
-use self::writer::{RegisterWriter, StoredHistory, former_secret_serves, load, note_writer, read};
+use self::writer::{HistoryWriter, StoredHistory, former_secret_serves, load, note_writer, read};
 use super::handle::Handle;
 use super::membership::Membership;
 use super::unknown::UnknownOutcomes;
@@ -69,7 +69,7 @@ pub(crate) struct History {
     /// review would find its own policies.
     compared: AtomicBool,
     former_secret_serves: AtomicBool,
-    writer: Mutex<RegisterWriter>,
+    writer: Mutex<HistoryWriter>,
     heartbeats: Mutex<Heartbeats>,
 }
 
@@ -165,14 +165,14 @@ impl History {
 
     async fn review_against_history(&self) -> Result<Review, Error> {
         let generation = self.handle.generation.load_full();
-        let Some(StoredHistory { register, rules }) = load(&self.handle.store).await? else {
+        let Some(StoredHistory { history, rules }) = load(&self.handle.store).await? else {
             self.report_new_store().await;
             self.former_secret_serves.store(false, Ordering::Relaxed);
             return Ok(stored::review(Vec::new(), &generation, SystemTime::now()).0);
         };
-        note_writer(&self.membership, &register);
-        let silent = clock::seconds().saturating_sub(register.latest());
-        let since = format_time(clock::from_seconds(register.latest()));
+        note_writer(&self.membership, &history);
+        let silent = clock::seconds().saturating_sub(history.latest());
+        let since = format_time(clock::from_seconds(history.latest()));
         if !self.handle.is_store_shared && self.handle.store.memo(BACKUP_MEMO).await?.is_some() {
             self.at_start.get_or_init(|| {
                 format!(
@@ -191,7 +191,7 @@ impl History {
              store, and what ran since then runs again when it is retried"
             );
         }
-        let serves = former_secret_serves(&register, &secrets_of(&generation));
+        let serves = former_secret_serves(&history, &secrets_of(&generation));
         self.former_secret_serves.store(serves, Ordering::Relaxed);
         let (review, removed) = stored::review(rules, &generation, SystemTime::now());
         self.removed_guards.store(Arc::new(removed));
@@ -228,7 +228,7 @@ impl History {
         Some(!first.is_empty())
     }
 
-    /// A store without a register: new, emptied, or used by earlier versions only.
+    /// A store without a policy history: new, emptied, or used by earlier versions only.
     async fn report_new_store(&self) {
         if self.has_records().await == Some(true) {
             tracing::info!(
@@ -250,10 +250,10 @@ impl History {
         );
     }
 
-    /// Writes the register before the first request, so that the next gateway that starts finds these
-    /// policies. Then sends heartbeats and writes the register, until `stop` fires.
+    /// Writes the policy history before the first request, so that the next gateway that starts finds these
+    /// policies. Then sends heartbeats and writes the policy history, until `stop` fires.
     pub(super) async fn start(self: &Arc<Self>, stop: &CancellationToken) {
-        self.write_register().await;
+        self.write_history().await;
         periodic::spawn(stop, self, HEARTBEAT_INTERVAL, |history| async move {
             if history.handle.store.health().ready {
                 history.round().await;
@@ -272,7 +272,7 @@ impl History {
         }
         let serving = self.handle.generation.load().number;
         if lost.is_some() || self.writer.lock().await.is_due(serving) {
-            self.write_register().await;
+            self.write_history().await;
         }
     }
 
@@ -299,7 +299,7 @@ impl History {
     }
 
     /// Records that the current policies are in use.
-    pub(super) async fn write_register(&self) {
+    pub(super) async fn write_history(&self) {
         if !self.compared.load(Ordering::Relaxed) {
             return;
         }
@@ -312,7 +312,7 @@ impl History {
                 }
             }
             Err(error) => {
-                tracing::debug!(%error, "the register was not written; it is tried again")
+                tracing::debug!(%error, "the policy history was not written; it is tried again")
             }
         }
     }
@@ -322,20 +322,18 @@ impl History {
             let writer = self.writer.lock().await;
             (writer.made, writer.latest)
         };
-        let register = read(&self.handle.store).await;
-        let went_back = register.as_ref().is_ok_and(|register| {
-            register
-                .as_ref()
-                .is_none_or(|register| register.made > made || register.latest() < latest)
+        let history = read(&self.handle.store).await;
+        let went_back = history.as_ref().is_ok_and(|history| {
+            history.as_ref().is_none_or(|history| history.made > made || history.latest() < latest)
         });
         let losses = confirmed(losses, went_back);
         if losses.is_empty() {
             tracing::warn!("{LONG_OUTAGE_WARNING}");
             return self.notice(LONG_OUTAGE_WARNING.to_owned());
         }
-        let earlier = register.ok().flatten().filter(|register| register.made == made);
+        let earlier = history.ok().flatten().filter(|history| history.made == made);
         let earlier =
-            earlier.map(|register| format_time(clock::from_seconds(register.latest().min(latest))));
+            earlier.map(|history| format_time(clock::from_seconds(history.latest().min(latest))));
         let (violation, what) = describe_loss(&losses, whole, earlier.as_deref());
         self.handle.metrics.violation(violation);
         tracing::error!("{what}. What to do: OncegateStoreForgot in docs/operations/runbook.md");

@@ -1,12 +1,12 @@
-//! Keeps this gateway's entry in the store's roster, and compares it with the others.
+//! Keeps this gateway's entry in the store's member list, and compares it with the others.
 //!
-//! A round reads the roster, changes it, and writes it back by compare-and-set. Rounds run before the
+//! A round reads the member list, changes it, and writes it back by compare-and-set. Rounds run before the
 //! first request, every few seconds, after a reload, and at the shutdown. No request waits for one.
 
 pub(crate) mod compare;
 mod differences;
+pub(crate) mod member_list;
 pub(crate) mod profile;
-pub(crate) mod roster;
 pub(crate) mod sealing;
 
 use std::sync::Arc;
@@ -21,15 +21,15 @@ use tokio_util::sync::CancellationToken;
 
 use self::compare::Difference;
 use self::differences::{Differences, profile_name};
+use self::member_list::{Member, MemberList, MemberState, SilenceWatch};
 use self::profile::Profile;
-use self::roster::{Member, MemberState, Roster, SilenceWatch};
 use self::sealing::SealingGate;
 use super::handle::Handle;
 use crate::base::clock::seconds as now;
 use crate::base::periodic;
 use crate::records::metadata::Update;
 
-const ROSTER_KEPT: Duration = Duration::from_secs(400 * 24 * 60 * 60);
+const MEMBER_LIST_KEPT: Duration = Duration::from_secs(400 * 24 * 60 * 60);
 /// The seconds between rounds in a small fleet.
 const EVERY_MIN: u64 = 2;
 /// The same for an embedded store, where nobody waits for a round and each one syncs the disk.
@@ -50,15 +50,15 @@ pub(crate) struct Membership {
     pub(crate) snapshot: ArcSwap<FleetSnapshot>,
     /// Asks for a write of this gateway's entry before its time.
     pub(crate) changed: Notify,
-    /// The latest write of an earlier release, until the roster has it.
+    /// The latest write of an earlier release, until the member list has it.
     trace: parking_lot::Mutex<Option<u64>>,
     state: Mutex<State>,
 }
 
-/// The roster at one time, and what follows from it.
+/// The member list at one time, and what follows from it.
 #[derive(Debug, Default)]
 pub(crate) struct FleetSnapshot {
-    pub(crate) roster: Roster,
+    pub(crate) member_list: MemberList,
     /// The dangerous ones come first.
     pub(crate) differences: Vec<Difference>,
     pub(crate) view: FleetView,
@@ -106,7 +106,7 @@ impl Membership {
         Self { handle, snapshot, changed, trace, state: Mutex::new(state) }
     }
 
-    /// Enters the roster, if the store is available, and runs rounds until `stop` fires.
+    /// Enters the member list, if the store is available, and runs rounds until `stop` fires.
     pub(super) async fn start(self: &Arc<Self>, sealing: SealingGate, stop: &CancellationToken) {
         let mut state = self.state.lock().await;
         (state.own.since, state.sealing) = (now(), Some(sealing));
@@ -128,13 +128,13 @@ impl Membership {
         self.round().await;
     }
 
-    /// Reads the roster again, without a write.
+    /// Reads the member list again, without a write.
     pub(crate) async fn refresh(&self) -> Result<(), Error> {
         let mut state = self.state.lock().await;
-        let roster = Roster::parse(self.handle.store.memo(MEMBER_LIST).await?.as_deref());
-        // After a loss of data, the next round fills the roster again.
-        if roster.members.contains_key(&self.handle.id) {
-            self.snapshot.store(state.snapshot(&self.handle, roster).await);
+        let member_list = MemberList::parse(self.handle.store.memo(MEMBER_LIST).await?.as_deref());
+        // After a loss of data, the next round fills the member list again.
+        if member_list.members.contains_key(&self.handle.id) {
+            self.snapshot.store(state.snapshot(&self.handle, member_list).await);
         }
         Ok(())
     }
@@ -146,16 +146,16 @@ impl Membership {
 
     /// The sorted ids of this gateway's sealing keys. `None` if another running gateway may have more.
     pub(super) fn all_keys(&self) -> Option<Vec<String>> {
-        let roster = &self.snapshot.load().roster;
-        let own = &roster.members.get(&self.handle.id)?.opens;
-        let has_all = !roster.may_have_unlisted()
-            && roster.running().flat_map(|one| &one.opens).all(|key| own.contains(key));
+        let member_list = &self.snapshot.load().member_list;
+        let own = &member_list.members.get(&self.handle.id)?.opens;
+        let has_all = !member_list.may_have_unlisted()
+            && member_list.running().flat_map(|one| &one.opens).all(|key| own.contains(key));
         let mut keys = has_all.then(|| own.clone())?;
         keys.sort_unstable();
         Some(keys)
     }
 
-    /// Notes a write by a gateway that keeps no entry in the roster. Each write has its own number.
+    /// Notes a write by a gateway that keeps no entry in the member list. Each write has its own number.
     pub(super) fn note_trace(&self, trace: u64) {
         *self.trace.lock() = Some(trace);
     }
@@ -168,14 +168,14 @@ impl Membership {
         let mut state = self.state.lock().await;
         let trace = *self.trace.lock();
         match state.write(&self.handle, trace).await {
-            Ok(roster) => {
+            Ok(member_list) => {
                 let written = |noted: &mut u64| Some(*noted) == trace;
                 self.trace.lock().take_if(written);
-                self.snapshot.store(state.snapshot(&self.handle, roster).await);
+                self.snapshot.store(state.snapshot(&self.handle, member_list).await);
                 Duration::from_secs(state.own.every)
             }
             Err(error) => {
-                tracing::debug!(%error, "the fleet's roster was not written; it is tried again");
+                tracing::debug!(%error, "the fleet's member list was not written; it is tried again");
                 Duration::from_secs(EVERY_MIN)
             }
         }
@@ -183,43 +183,43 @@ impl Membership {
 }
 
 impl State {
-    /// Writes this gateway's entry, and returns the roster with it.
-    async fn write(&mut self, handle: &Handle, trace: Option<u64>) -> Result<Roster, Error> {
+    /// Writes this gateway's entry, and returns the member list with it.
+    async fn write(&mut self, handle: &Handle, trace: Option<u64>) -> Result<MemberList, Error> {
         self.describe_policy(handle).await;
         self.store_profile(handle).await;
         let mut update = Update::new(&handle.store, MEMBER_LIST);
         loop {
-            let mut roster = Roster::parse(update.read().await?);
-            let was_lost = self.own.beat > 0 && !roster.members.contains_key(&handle.id);
+            let mut member_list = MemberList::parse(update.read().await?);
+            let was_lost = self.own.beat > 0 && !member_list.members.contains_key(&handle.id);
             if let Some(profile) = self.profile.as_mut().filter(|_| was_lost) {
                 profile.written = None;
             }
-            self.change(&mut roster, handle, trace);
-            if update.write(serde_json::to_vec(&roster).ok(), ROSTER_KEPT).await? {
-                return Ok(roster);
+            self.change(&mut member_list, handle, trace);
+            if update.write(serde_json::to_vec(&member_list).ok(), MEMBER_LIST_KEPT).await? {
+                return Ok(member_list);
             }
         }
     }
 
-    fn change(&mut self, roster: &mut Roster, handle: &Handle, trace: Option<u64>) {
+    fn change(&mut self, member_list: &mut MemberList, handle: &Handle, trace: Option<u64>) {
         let (id, now) = (&handle.id, now());
         // After a longer gap, this gateway or the store was away, and the others may have been too.
         let since_last = self.read_at.replace(Instant::now()).map(|at| at.elapsed());
         let watched = since_last.unwrap_or_default().min(Duration::from_secs(self.own.every));
         if let Some(trace) = trace {
-            roster.note_unlisted(trace, now);
+            member_list.note_unlisted(trace, now);
         }
-        self.watch.observe(roster, watched, now);
-        self.own.every = (roster.running().count() as u64 / ROUNDS_PER_SECOND).max(EVERY_MIN);
+        self.watch.observe(member_list, watched, now);
+        self.own.every = (member_list.running().count() as u64 / ROUNDS_PER_SECOND).max(EVERY_MIN);
         if !handle.is_store_shared {
-            roster.end_others(id, now);
+            member_list.end_others(id, now);
             self.own.every = EVERY_ALONE;
         }
         (self.own.beat, self.own.seen) = (self.own.beat + 1, now);
         if let Some(sealing) = &mut self.sealing {
-            sealing.decide(roster, id, &mut self.own);
+            sealing.decide(member_list, id, &mut self.own);
         }
-        roster.enter(id, self.own.clone());
+        member_list.enter(id, self.own.clone());
     }
 
     async fn describe_policy(&mut self, handle: &Handle) {
@@ -252,19 +252,19 @@ impl State {
     }
 
     /// Also sets the metrics of the fleet.
-    async fn snapshot(&mut self, handle: &Handle, roster: Roster) -> Arc<FleetSnapshot> {
-        let differences = self.differences.of(handle, &roster).await;
+    async fn snapshot(&mut self, handle: &Handle, member_list: MemberList) -> Arc<FleetSnapshot> {
+        let differences = self.differences.of(handle, &member_list).await;
         for state in MemberState::ALL {
-            let count = roster.listed().filter(|(_, member)| member.state() == state).count();
+            let count = member_list.listed().filter(|(_, member)| member.state() == state).count();
             handle.metrics.fleet_gateways.of([state.as_str()]).set(count as i64);
         }
         for (label, is_dangerous) in [("true", true), ("false", false)] {
             let count = differences.iter().filter(|one| one.can_run_twice == is_dangerous).count();
             handle.metrics.fleet_differences.of([label]).set(count as i64);
         }
-        let silent = self.watch.silent_tokens(&roster, now());
-        let view = FleetView { silent, has_unlisted: roster.may_have_unlisted() };
-        Arc::new(FleetSnapshot { roster, differences, view })
+        let silent = self.watch.silent_tokens(&member_list, now());
+        let view = FleetView { silent, has_unlisted: member_list.may_have_unlisted() };
+        Arc::new(FleetSnapshot { member_list, differences, view })
     }
 }
 

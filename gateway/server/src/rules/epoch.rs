@@ -7,8 +7,8 @@
 
 mod advice;
 pub(crate) mod other_store;
+pub(crate) mod policy_history;
 mod previous;
-pub(crate) mod register;
 pub(crate) mod removed;
 pub(crate) mod review;
 pub(crate) mod rollback;

@@ -30,7 +30,7 @@ use crate::exchange::gateway::Gateway;
 use crate::exchange::request::context::Context;
 use crate::exchange::request::protocol::Protocol;
 use crate::exchange::request::telemetry::Telemetry;
-use crate::fleet::duty::Duty;
+use crate::fleet::leader_lock::LeaderLock;
 use crate::fleet::unknown::Current;
 use crate::records::unknown_index::Entry;
 
@@ -130,33 +130,36 @@ fn successor_of<'a>(policy: &'a PolicySet, then: &Route) -> Option<&'a Arc<Route
 
 /// Returns when the operation has no key left to probe.
 async fn run_operation(gateway: Arc<Gateway>, operation: Operation) {
-    let is_on_duty = AtomicBool::new(false);
+    let is_leader = AtomicBool::new(false);
     let has_control = || gateway.probes.controls.has_any(&operation);
     let has_work =
         || gateway.probes.operations().contains(&operation) || has_kept_keys(&gateway, &operation);
     let holding = async {
         while has_work() {
             if has_kept_keys(&gateway, &operation) {
-                // A gateway that can free no key must not keep the duty from one that can.
+                // A gateway that can free no key must not keep the leader lock from one that can.
                 let can_free = has_control();
                 let suffix = if can_free { "" } else { "+no-control" };
-                let duty =
-                    Duty::new(&gateway.store, format!("{PROBE_LOCK_PREFIX}{operation}{suffix}"));
-                duty.hold(async {
-                    is_on_duty.store(true, Ordering::Relaxed);
-                    while has_kept_keys(&gateway, &operation) && has_control() == can_free {
-                        sleep(ROUND).await;
-                    }
-                })
-                .await;
-                is_on_duty.store(false, Ordering::Relaxed);
+                let leader_lock = LeaderLock::new(
+                    &gateway.store,
+                    format!("{PROBE_LOCK_PREFIX}{operation}{suffix}"),
+                );
+                leader_lock
+                    .hold(async {
+                        is_leader.store(true, Ordering::Relaxed);
+                        while has_kept_keys(&gateway, &operation) && has_control() == can_free {
+                            sleep(ROUND).await;
+                        }
+                    })
+                    .await;
+                is_leader.store(false, Ordering::Relaxed);
             }
             sleep(ROUND * 2).await;
         }
     };
     tokio::select! {
         () = holding => {}
-        never = probe_due_keys(&gateway, &operation, &is_on_duty) => match never {},
+        never = probe_due_keys(&gateway, &operation, &is_leader) => match never {},
     }
 }
 
@@ -203,12 +206,12 @@ impl Schedule {
 async fn probe_due_keys(
     gateway: &Arc<Gateway>,
     operation: &Operation,
-    is_on_duty: &AtomicBool,
+    is_leader: &AtomicBool,
 ) -> std::convert::Infallible {
     let (mut schedules, mut due) = (HashMap::<Reservation, Schedule>::new(), VecDeque::new());
     let (mut running, mut round) = (FuturesUnordered::new(), Instant::now());
     loop {
-        let (now, with_kept) = (Instant::now(), is_on_duty.load(Ordering::Relaxed));
+        let (now, with_kept) = (Instant::now(), is_leader.load(Ordering::Relaxed));
         if round <= now {
             schedules = current(gateway, operation, with_kept, schedules);
             round = now + ROUND;

@@ -69,17 +69,17 @@ fn detect_loss(last: Option<LastHeartbeat>, found: Heartbeat, now: Instant) -> O
     }
 }
 
-/// What counts as lost. A possible loss does only if the register, which does not expire, has gone back too.
-pub(super) fn confirmed(losses: &[Loss], register_went_back: bool) -> Vec<Loss> {
+/// What counts as lost. A possible loss does only if the policy history, which does not expire, has gone back too.
+pub(super) fn confirmed(losses: &[Loss], history_went_back: bool) -> Vec<Loss> {
     let confirm = |loss: &Loss| match loss {
-        Loss::Possible => register_went_back.then_some(Loss::Everything),
+        Loss::Possible => history_went_back.then_some(Loss::Everything),
         Loss::Everything | Loss::Latest(_) => Some(*loss),
     };
     losses.iter().filter_map(confirm).collect()
 }
 
 /// The metric and the message for a loss. `whole` is whether all parts of the store are affected.
-/// `earlier` is the time of the register's last write, if it is still the same store.
+/// `earlier` is the time of the policy history's last write, if it is still the same store.
 pub(super) fn describe_loss(
     losses: &[Loss],
     whole: bool,
@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn after_a_long_outage_the_register_decides_about_a_loss() {
+    fn after_a_long_outage_the_history_decides_about_a_loss() {
         assert_eq!(confirmed(&[Loss::Possible], true), [Loss::Everything]);
         assert_eq!(confirmed(&[Loss::Possible], false), []);
         assert_eq!(confirmed(&[Loss::Possible, Loss::Everything], false), [Loss::Everything]);

@@ -1,4 +1,4 @@
-//! Reads and writes the register and the rule sets that it names.
+//! Reads and writes the policy history and the rule sets that it names.
 
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
@@ -10,12 +10,12 @@ use crate::base::clock;
 use crate::fleet::handle::Handle;
 use crate::fleet::membership::Membership;
 use crate::records::metered::MeteredStore;
-use crate::rules::epoch::register::{Register, SecretMarks, Usage};
+use crate::rules::epoch::policy_history::{PolicyHistory, SecretMarks, Usage};
 use crate::rules::epoch::stored::{StoredRules, secrets_of};
 use crate::rules::generation::Generation;
 
-const REGISTER_EVERY: Duration = Duration::from_secs(10);
-pub(crate) const REGISTER_KEPT: Duration = Duration::from_secs(400 * DAY);
+const HISTORY_EVERY: Duration = Duration::from_secs(10);
+pub(crate) const HISTORY_KEPT: Duration = Duration::from_secs(400 * DAY);
 /// Rule sets are kept this much longer than their records, to allow a return to them.
 pub(crate) const RULES_LONGER: Duration = Duration::from_secs(30 * DAY);
 /// How often a rule set is rewritten, to extend its lifetime.
@@ -23,24 +23,24 @@ const RULES_EVERY: Duration = Duration::from_secs(DAY / 2);
 /// Larger rule sets are not stored. This is about 5,000 guarded routes.
 const RULES_BYTES_MAX: usize = 4 << 20;
 const DAY: u64 = 24 * 60 * 60;
-/// The limit of attempts to write the register while other gateways write it too.
+/// The limit of attempts to write the policy history while other gateways write it too.
 const MERGES_MAX: usize = 8;
 
 pub(crate) fn rules_of(set: &str) -> String {
     format!("{RULES_PREFIX}{set}")
 }
 
-/// The register, and the rule sets that it names.
+/// The policy history, and the rule sets that it names.
 pub(crate) struct StoredHistory {
-    pub(super) register: Register,
+    pub(super) history: PolicyHistory,
     pub(crate) rules: Vec<(Usage, StoredRules)>,
 }
 
-/// `None` if the store has no readable register.
+/// `None` if the store has no readable policy history.
 pub(crate) async fn load(store: &MeteredStore) -> Result<Option<StoredHistory>, Error> {
-    let Some(register) = read(store).await? else { return Ok(None) };
+    let Some(history) = read(store).await? else { return Ok(None) };
     let mut rules = Vec::new();
-    for (set, used) in &register.sets {
+    for (set, used) in &history.sets {
         let text = store.memo(&rules_of(set)).await?;
         match text.map(|text| serde_json::from_slice::<StoredRules>(&text)) {
             Some(Ok(written)) => rules.push((used.clone(), written)),
@@ -50,43 +50,44 @@ pub(crate) async fn load(store: &MeteredStore) -> Result<Option<StoredHistory>, 
             None => {}
         }
     }
-    Ok(Some(StoredHistory { register, rules }))
+    Ok(Some(StoredHistory { history, rules }))
 }
 
-pub(super) async fn read(store: &MeteredStore) -> Result<Option<Register>, Error> {
+pub(super) async fn read(store: &MeteredStore) -> Result<Option<PolicyHistory>, Error> {
     let text = store.memo(POLICY_HISTORY).await?;
     Ok(text.and_then(|text| parse(&text)))
 }
 
-fn parse(text: &[u8]) -> Option<Register> {
-    let register = serde_json::from_slice(text);
-    register.inspect_err(|error| tracing::warn!(%error, "the store's register cannot be read")).ok()
+fn parse(text: &[u8]) -> Option<PolicyHistory> {
+    let history = serde_json::from_slice(text);
+    history
+        .inspect_err(|error| tracing::warn!(%error, "the store's policy history cannot be read"))
+        .ok()
 }
 
 #[derive(Default)]
-pub(super) struct RegisterWriter {
+pub(super) struct HistoryWriter {
     rules: Option<RuleSet>,
     /// The time and the generation of the latest attempt.
     attempted: Option<(Instant, u64)>,
     /// When a gateway first used the store.
     pub(super) made: u64,
-    /// When a gateway last wrote to the register.
+    /// When a gateway last wrote to the policy history.
     pub(super) latest: u64,
     /// Marks of other gateways' secrets that were already reported.
     reported_secrets: HashSet<String>,
 }
 
-/// What a write has found in the register.
+/// What a write has found in the policy history.
 pub(super) struct Written {
     pub(super) former_secret_serves: bool,
     /// How many secrets of running gateways were found to be incompatible for the first time.
     pub(super) other_secrets: usize,
 }
 
-impl RegisterWriter {
+impl HistoryWriter {
     pub(super) fn is_due(&self, serving: u64) -> bool {
-        self.attempted
-            .is_none_or(|(at, number)| at.elapsed() >= REGISTER_EVERY || number != serving)
+        self.attempted.is_none_or(|(at, number)| at.elapsed() >= HISTORY_EVERY || number != serving)
     }
 
     /// Records that the current policies are in use.
@@ -103,20 +104,20 @@ impl RegisterWriter {
             None => handle.blocking_pool.run(async move { RuleSet::of(&generation) }).await,
         };
         let rules = self.rules.insert(rules);
-        let register = read(store).await?;
-        let register = register.inspect(|found| note_writer(membership, found)).unwrap_or_default();
-        rules.write(store, &register).await?;
-        let register = rules.enter(store, membership, register).await?;
-        let began = register.sets.get(&rules.set).map_or(u64::MAX, |own| own.since);
-        let other_secrets = register
+        let history = read(store).await?;
+        let history = history.inspect(|found| note_writer(membership, found)).unwrap_or_default();
+        rules.write(store, &history).await?;
+        let history = rules.enter(store, membership, history).await?;
+        let began = history.sets.get(&rules.set).map_or(u64::MAX, |own| own.since);
+        let other_secrets = history
             .in_use(clock::seconds())
             .filter(|other| other.used > began && !rules.secrets.is_compatible_with(&other.secrets))
             .filter(|other| self.reported_secrets.insert(other.secrets.current.clone()))
             .count();
-        (self.made, self.latest) = (register.made, register.latest());
-        handle.metrics.store_heartbeats.set(register.heartbeats);
+        (self.made, self.latest) = (history.made, history.latest());
+        handle.metrics.store_heartbeats.set(history.heartbeats);
         Ok(Written {
-            former_secret_serves: former_secret_serves(&register, &rules.secrets),
+            former_secret_serves: former_secret_serves(&history, &rules.secrets),
             other_secrets,
         })
     }
@@ -142,9 +143,9 @@ impl RuleSet {
     }
 
     /// Stores the rule set, unless it was stored recently.
-    async fn write(&mut self, store: &MeteredStore, register: &Register) -> Result<(), Error> {
+    async fn write(&mut self, store: &MeteredStore, history: &PolicyHistory) -> Result<(), Error> {
         let is_fresh = self.written.is_some_and(|at| at.elapsed() <= RULES_EVERY);
-        if is_fresh && register.sets.contains_key(&self.set) {
+        if is_fresh && history.sets.contains_key(&self.set) {
             return Ok(());
         }
         if self.text.len() <= RULES_BYTES_MAX {
@@ -161,37 +162,37 @@ impl RuleSet {
         Ok(())
     }
 
-    /// Marks the rule set as used in the register.
+    /// Marks the rule set as used in the policy history.
     async fn enter(
         &self,
         store: &MeteredStore,
         membership: &Membership,
-        mut register: Register,
-    ) -> Result<Register, Error> {
-        register.mark_used(&self.set, &self.secrets, clock::seconds());
+        mut history: PolicyHistory,
+    ) -> Result<PolicyHistory, Error> {
+        history.mark_used(&self.set, &self.secrets, clock::seconds());
         for _ in 0..MERGES_MAX {
-            let text = serde_json::to_vec(&register).unwrap_or_default();
-            let replaced = store.put_memo(POLICY_HISTORY, text, REGISTER_KEPT).await?;
+            let text = serde_json::to_vec(&history).unwrap_or_default();
+            let replaced = store.put_memo(POLICY_HISTORY, text, HISTORY_KEPT).await?;
             let theirs = replaced.and_then(|text| parse(&text));
             let theirs = theirs.inspect(|theirs| note_writer(membership, theirs));
-            if !theirs.is_some_and(|theirs| register.merge(theirs)) {
+            if !theirs.is_some_and(|theirs| history.merge(theirs)) {
                 break;
             }
         }
-        Ok(register)
+        Ok(history)
     }
 }
 
-/// Tells the fleet about a register that an earlier release has written.
-pub(super) fn note_writer(membership: &Membership, register: &Register) {
-    if !register.writer_is_listed {
-        membership.note_trace(register.heartbeats);
+/// Tells the fleet about a policy history that an earlier release has written.
+pub(super) fn note_writer(membership: &Membership, history: &PolicyHistory) {
+    if !history.writer_is_listed {
+        membership.note_trace(history.heartbeats);
     }
 }
 
 /// Whether gateways that know only the former secret may still be serving.
-pub(super) fn former_secret_serves(register: &Register, own: &SecretMarks) -> bool {
-    register.in_use(clock::seconds()).any(|Usage { secrets: other, .. }| {
+pub(super) fn former_secret_serves(history: &PolicyHistory, own: &SecretMarks) -> bool {
+    history.in_use(clock::seconds()).any(|Usage { secrets: other, .. }| {
         own.former.as_ref() == Some(&other.current) && other.former.as_ref() != Some(&own.current)
     })
 }

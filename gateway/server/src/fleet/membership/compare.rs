@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::member_list::Member;
 use super::profile::{KEY_RULE, Part, Profile};
-use super::roster::Member;
 
 /// Settings that never decide whether a request is executed.
 const HARMLESS: &[&str] = &[

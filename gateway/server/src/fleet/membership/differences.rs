@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use oncegate_store::internal::metadata_names::PROFILE_PREFIX;
 
 use super::compare::{self, Difference, Group};
+use super::member_list::{Member, MemberList};
 use super::profile::Profile;
-use super::roster::{Member, Roster};
 use super::sealing;
 use crate::fleet::handle::Handle;
 
@@ -42,12 +42,16 @@ pub(super) fn profile_name(digest: &str) -> String {
 }
 
 impl Differences {
-    pub(super) async fn of(&mut self, handle: &Handle, roster: &Roster) -> Vec<Difference> {
-        let running: Vec<&Member> = roster.running().collect();
+    pub(super) async fn of(
+        &mut self,
+        handle: &Handle,
+        member_list: &MemberList,
+    ) -> Vec<Difference> {
+        let running: Vec<&Member> = member_list.running().collect();
         self.compare_policies(handle, &running).await;
         let mut found = self.of_policies.clone();
-        found.extend(sealing::differences(&running, roster.may_have_unlisted()));
-        found.extend(compare::versions(&running, roster.unlisted_since()));
+        found.extend(sealing::differences(&running, member_list.may_have_unlisted()));
+        found.extend(compare::versions(&running, member_list.unlisted_since()));
         self.remember(&mut found);
         found
     }

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::base::fingerprint::secret_mark;
-use crate::rules::epoch::register::SecretMarks;
+use crate::rules::epoch::policy_history::SecretMarks;
 use crate::rules::epoch::{self, stored};
 use crate::rules::generation::Generation;
 

@@ -10,7 +10,7 @@ use oncegate_policy::Sealing;
 use oncegate_store::SealingSwitch;
 
 use super::compare::{Difference, Group};
-use super::roster::{Member, Roster};
+use super::member_list::{Member, MemberList};
 
 /// This gateway's keys, and the one that it waits for.
 #[derive(Debug, Default)]
@@ -19,7 +19,7 @@ pub(crate) struct SealingGate {
     /// The id of `sealing.current`, until the fleet is ready for it.
     wanted: Option<String>,
     accepts_unsealed: bool,
-    /// Whether a key was chosen from a roster. Until then `sealing.current` seals.
+    /// Whether a key was chosen from a member list. Until then `sealing.current` seals.
     has_chosen: bool,
 }
 
@@ -29,13 +29,14 @@ impl SealingGate {
         Self { switch, wanted, accepts_unsealed: settings.accept_unsealed, has_chosen: false }
     }
 
-    /// Chooses the key for this roster, and writes the result into this gateway's entry.
-    pub(crate) fn decide(&mut self, roster: &Roster, own_id: &str, own: &mut Member) {
-        self.switch.pause_compression(roster.may_have_unlisted());
+    /// Chooses the key for this member list, and writes the result into this gateway's entry.
+    pub(crate) fn decide(&mut self, member_list: &MemberList, own_id: &str, own: &mut Member) {
+        self.switch.pause_compression(member_list.may_have_unlisted());
         if let Some(wanted) = self.wanted.clone() {
-            let others = roster.listed().filter(|(id, one)| *id != own_id && one.ended.is_none());
+            let others =
+                member_list.listed().filter(|(id, one)| *id != own_id && one.ended.is_none());
             let others: Vec<&Member> = others.map(|(_, member)| member).collect();
-            let chosen = self.choose(&wanted, &others, roster.may_have_unlisted()).cloned();
+            let chosen = self.choose(&wanted, &others, member_list.may_have_unlisted()).cloned();
             if chosen.as_ref() == Some(&wanted) {
                 self.wanted = None;
             }
@@ -136,17 +137,17 @@ mod tests {
         }
     }
 
-    /// A roster with one gateway, which has started alone with these keys.
-    fn roster_with(keys: &[&str]) -> Roster {
-        let (mut roster, mut other) = (Roster::default(), Member::default());
-        gate(keys, true).decide(&roster, "other", &mut other);
-        roster.enter("other", other);
-        roster
+    /// A member list with one gateway, which has started alone with these keys.
+    fn member_list_with(keys: &[&str]) -> MemberList {
+        let (mut member_list, mut other) = (MemberList::default(), Member::default());
+        gate(keys, true).decide(&member_list, "other", &mut other);
+        member_list.enter("other", other);
+        member_list
     }
 
-    fn key_for(gate: &mut SealingGate, roster: &Roster) -> String {
+    fn key_for(gate: &mut SealingGate, member_list: &MemberList) -> String {
         let mut own = Member::default();
-        gate.decide(roster, "own", &mut own);
+        gate.decide(member_list, "own", &mut own);
         own.seals.as_deref().map_or("none", name_of).to_owned()
     }
 
@@ -161,21 +162,21 @@ mod tests {
             (&["old"], "new"),
             (&[], "new"),
         ] {
-            assert_eq!(key_for(&mut own, &roster_with(others)), expected, "{others:?}");
+            assert_eq!(key_for(&mut own, &member_list_with(others)), expected, "{others:?}");
         }
     }
 
     #[test]
     fn unlisted_gateways_delay_only_a_key_that_nobody_uses() {
         for (others, expected) in [(&["old", "new"], "old"), (&["new", "old"], "new")] {
-            let mut roster = roster_with(others);
-            roster.note_unlisted(1, 0);
-            assert_eq!(key_for(&mut gate(&["new", "old"], true), &roster), expected);
+            let mut member_list = member_list_with(others);
+            member_list.note_unlisted(1, 0);
+            assert_eq!(key_for(&mut gate(&["new", "old"], true), &member_list), expected);
         }
     }
 
     #[test]
     fn a_gateway_that_refuses_unsealed_records_writes_none() {
-        assert_eq!(key_for(&mut gate(&["new"], false), &roster_with(&[])), "new");
+        assert_eq!(key_for(&mut gate(&["new"], false), &member_list_with(&[])), "new");
     }
 }

@@ -18,9 +18,9 @@ use tokio::try_join;
 
 use super::lock::Lock;
 use super::side::{FOR_GOOD, Side};
-use crate::fleet::history::writer::{REGISTER_KEPT, RULES_LONGER, rules_of};
-use crate::fleet::membership::roster::Roster;
-use crate::rules::epoch::register::Register;
+use crate::fleet::history::writer::{HISTORY_KEPT, RULES_LONGER, rules_of};
+use crate::fleet::membership::member_list::MemberList;
+use crate::rules::epoch::policy_history::PolicyHistory;
 use crate::rules::epoch::stored::StoredRules;
 
 /// A gateway that has written within this many seconds may be running. It writes every 10 s.
@@ -28,13 +28,13 @@ pub(super) const RECENT: u64 = 25;
 const PAGES_AT_ONCE: usize = 64;
 const MICROS_PER_SECOND: u64 = 1_000_000;
 
-async fn register(side: &Side) -> Result<Option<Register>> {
+async fn history(side: &Side) -> Result<Option<PolicyHistory>> {
     Ok(side.memo(POLICY_HISTORY).await?.and_then(|text| serde_json::from_slice(&text).ok()))
 }
 
 /// See [`crate::records::mark::Mark::origin`].
 pub(super) async fn origin(side: &Side) -> Result<Option<u64>> {
-    Ok(register(side).await?.map(|register| register.made))
+    Ok(history(side).await?.map(|history| history.made))
 }
 
 /// Whether this is a backup that no gateway has been started on.
@@ -44,16 +44,17 @@ pub(super) async fn is_backup(side: &Side) -> Result<bool> {
 
 /// Whether the last gateway that used the store was one that ignores marks.
 pub(super) async fn has_old_writer(side: &Side) -> Result<bool> {
-    Ok(register(side).await?.is_some_and(|register| !register.writer_is_listed))
+    Ok(history(side).await?.is_some_and(|history| !history.writer_is_listed))
 }
 
 /// Whether gateways that ignore marks may be running, alone or beside others.
 pub(super) async fn has_old_gateways(side: &Side) -> Result<bool> {
     let now = side.time().await?.0 / MICROS_PER_SECOND;
     let is_recent = |seen: u64| seen.saturating_add(RECENT) >= now;
-    let is_old = |register: Register| !register.writer_is_listed && is_recent(register.latest());
-    let roster = Roster::parse(side.memo(MEMBER_LIST).await?.as_deref());
-    Ok(register(side).await?.is_some_and(is_old) || roster.unlisted_seen().is_some_and(is_recent))
+    let is_old = |history: PolicyHistory| !history.writer_is_listed && is_recent(history.latest());
+    let member_list = MemberList::parse(side.memo(MEMBER_LIST).await?.as_deref());
+    Ok(history(side).await?.is_some_and(is_old)
+        || member_list.unlisted_seen().is_some_and(is_recent))
 }
 
 /// A Redis user may not read how long a value has left. So each gets its full lifetime again, as when a
@@ -62,20 +63,19 @@ pub(super) async fn copy_history(source: &Side, target: &Side) -> Result<()> {
     let put = async |name: &str, text: Option<Vec<u8>>, kept: Duration| {
         target.change(name, kept, |_| text.clone()).await
     };
-    let mut register = register(source).await?;
-    for set in register.iter().flat_map(|register| register.sets.keys()) {
+    let mut history = history(source).await?;
+    for set in history.iter().flat_map(|history| history.sets.keys()) {
         let Some(text) = source.memo(&rules_of(set)).await? else { continue };
         let rules = serde_json::from_slice::<StoredRules>(&text);
         let kept =
-            rules.map_or(REGISTER_KEPT, |rules| rules.known_for().saturating_add(RULES_LONGER));
+            rules.map_or(HISTORY_KEPT, |rules| rules.known_for().saturating_add(RULES_LONGER));
         put(&rules_of(set), Some(text), kept).await?;
     }
-    if let Some(register) = &mut register {
+    if let Some(history) = &mut history {
         // No gateway of an earlier release has written it to the target.
-        register.writer_is_listed = true;
+        history.writer_is_listed = true;
     }
-    put(POLICY_HISTORY, register.and_then(|it| serde_json::to_vec(&it).ok()), REGISTER_KEPT)
-        .await?;
+    put(POLICY_HISTORY, history.and_then(|it| serde_json::to_vec(&it).ok()), HISTORY_KEPT).await?;
     if !target.is_shared {
         put(NAMESPACE, Some(target.namespace.clone().into_bytes()), FOR_GOOD).await?;
     }
@@ -94,7 +94,7 @@ pub(super) async fn copy_others(source: &Side, target: &Side, lock: &Lock<'_>) -
         let text = source.memo(&name).await?;
         lock.keep().await?;
         // Its own lifetime is not known. No record is kept for longer than this.
-        target.change(&name, REGISTER_KEPT, |_| text.clone()).await?;
+        target.change(&name, HISTORY_KEPT, |_| text.clone()).await?;
     }
     Ok(())
 }

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::sealing::{self, KeyChange};
 use super::write::{self, change_head};
 use crate::base::clock;
-use crate::fleet::duty::Duty;
+use crate::fleet::leader_lock::LeaderLock;
 use crate::fleet::membership::{FleetView, Membership};
 use crate::fleet::resolution;
 use crate::records::metered::MeteredStore;
@@ -72,7 +72,7 @@ pub(super) async fn if_due(
         read.await?;
         if due() { scan(store, membership, &copy.load_full()).await } else { Ok(()) }
     };
-    if let Some(Err(error)) = Duty::new(store, SCAN_LOCK.to_owned()).hold(work).await {
+    if let Some(Err(error)) = LeaderLock::new(store, SCAN_LOCK.to_owned()).hold(work).await {
         tracing::warn!(%error, "the scan for unknown outcomes failed; it is tried again");
     }
 }

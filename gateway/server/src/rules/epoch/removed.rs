@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use oncegate_policy::internal::{Coverage, GuardedWrites, Handling};
 
-use super::register::{ACTIVE_WINDOW, Usage};
+use super::policy_history::{ACTIVE_WINDOW, Usage};
 
 /// How long a removed guard is remembered.
 const KEPT_FOR: Duration = Duration::from_secs(24 * 60 * 60);

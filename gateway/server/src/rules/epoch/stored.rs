@@ -16,10 +16,10 @@ use oncegate_policy::{Component, Mode, PathPattern, RouteMatch};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+use super::policy_history::{SecretMarks, Usage, in_force};
 use super::previous::{
     PolicyText, PreviousOverlap, PreviousRoute, PreviousRoutes, endpoints, refusal_period,
 };
-use super::register::{SecretMarks, Usage, in_force};
 use super::removed::{self, RemovedGuards};
 use super::review::{Review, RouteChange, Trigger, problem, shortfall};
 use super::versions::BUILTIN_VERSION;

@@ -1,4 +1,4 @@
-//! The roster: one metadata value in which each gateway keeps its own entry.
+//! The member list: one metadata value in which each gateway keeps its own entry.
 //!
 //! The state of a gateway does not depend on the clocks of two machines. A gateway raises a counter in its entry. It is
 //! *silent* when another gateway has watched that counter stand still, by its own monotonic clock and
@@ -21,13 +21,13 @@ const STOPPED_KEPT: u64 = 10 * 60;
 const SILENT_AFTER: u64 = 5;
 /// The id of one entry that stands for all gateways without their own.
 const UNLISTED: &str = "unlisted";
-/// Its interval, in seconds. An earlier release writes the register every 10 s, and a later one finds
+/// Its interval, in seconds. An earlier release writes the policy history every 10 s, and a later one finds
 /// that within another 10 s. Both fit into [`SILENT_AFTER`] of these intervals.
 const UNLISTED_EVERY: u64 = 7;
 
 /// All entries, by the random id of their process.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Roster {
+pub(crate) struct MemberList {
     pub(crate) members: BTreeMap<String, Member>,
     #[serde(flatten)]
     of_later_releases: BTreeMap<String, serde_json::Value>,
@@ -104,8 +104,8 @@ impl Member {
     }
 }
 
-impl Roster {
-    /// A missing or damaged roster is empty. Running gateways fill it again within seconds.
+impl MemberList {
+    /// A missing or damaged member list is empty. Running gateways fill it again within seconds.
     pub(crate) fn parse(text: Option<&[u8]>) -> Self {
         text.and_then(|text| serde_json::from_slice(text).ok()).unwrap_or_default()
     }
@@ -151,7 +151,7 @@ impl Roster {
         }
     }
 
-    /// Writes a gateway's own entry. If the roster is full, the gateway counts as unlisted.
+    /// Writes a gateway's own entry. If the member list is full, the gateway counts as unlisted.
     pub(crate) fn enter(&mut self, id: &str, member: Member) {
         let now = member.seen;
         if self.running().count() < MEMBERS_MAX || self.members.contains_key(id) {
@@ -199,10 +199,10 @@ struct Watched {
 }
 
 impl SilenceWatch {
-    /// Takes in a roster that was read `watched` after the one before, and marks its silent entries.
-    pub(crate) fn observe(&mut self, roster: &mut Roster, watched: Duration, now: u64) {
+    /// Takes in a member list that was read `watched` after the one before, and marks its silent entries.
+    pub(crate) fn observe(&mut self, member_list: &mut MemberList, watched: Duration, now: u64) {
         let before = std::mem::take(&mut self.0);
-        for (id, member) in roster.members.iter_mut().filter(|(_, one)| one.ended.is_none()) {
+        for (id, member) in member_list.members.iter_mut().filter(|(_, one)| one.ended.is_none()) {
             let seen = match before.get(id) {
                 Some(same) if same.beat == member.beat => {
                     Watched { quiet: same.quiet + watched, ..*same }
@@ -222,8 +222,8 @@ impl SilenceWatch {
 
     /// A token for each silent entry. An entry that looks old by the clock counts until it is seen to
     /// change, so that a start after the death of all gateways need not wait. A wrong guess costs a scan.
-    pub(crate) fn silent_tokens(&self, roster: &Roster, now: u64) -> Vec<String> {
-        let silent = roster.members.iter().filter(|(id, member)| match member.state() {
+    pub(crate) fn silent_tokens(&self, member_list: &MemberList, now: u64) -> Vec<String> {
+        let silent = member_list.members.iter().filter(|(id, member)| match member.state() {
             MemberState::Silent => true,
             MemberState::Stopped => false,
             MemberState::Running => {
@@ -250,80 +250,81 @@ mod tests {
 
     #[test]
     fn silence_depends_on_writes_and_not_on_clocks() {
-        let (mut roster, mut watch) = (Roster::default(), SilenceWatch::default());
-        roster.enter("dead-and-ahead", member(NOW + 9_000));
+        let (mut member_list, mut watch) = (MemberList::default(), SilenceWatch::default());
+        member_list.enter("dead-and-ahead", member(NOW + 9_000));
         for beat in 0..=SILENT_AFTER {
-            assert_eq!(roster.members["dead-and-ahead"].state(), MemberState::Running);
-            roster.enter("alive-and-behind", Member { beat, ..member(NOW - 9_000) });
-            watch.observe(&mut roster, ROUND, NOW + 2 * beat);
+            assert_eq!(member_list.members["dead-and-ahead"].state(), MemberState::Running);
+            member_list.enter("alive-and-behind", Member { beat, ..member(NOW - 9_000) });
+            watch.observe(&mut member_list, ROUND, NOW + 2 * beat);
         }
-        assert_eq!(roster.members["alive-and-behind"].state(), MemberState::Running);
-        assert_eq!(roster.members["dead-and-ahead"].state(), MemberState::Silent);
-        assert_eq!(watch.silent_tokens(&roster, NOW), ["dead-and-ahead-0"]);
+        assert_eq!(member_list.members["alive-and-behind"].state(), MemberState::Running);
+        assert_eq!(member_list.members["dead-and-ahead"].state(), MemberState::Silent);
+        assert_eq!(watch.silent_tokens(&member_list, NOW), ["dead-and-ahead-0"]);
     }
 
     #[test]
     fn an_old_entry_has_its_token_from_the_first_look() {
-        let (mut roster, mut watch) = (Roster::default(), SilenceWatch::default());
-        roster.enter("old", member(NOW - 60));
-        roster.enter("recent", member(NOW - 1));
-        watch.observe(&mut roster, Duration::ZERO, NOW);
-        assert_eq!(watch.silent_tokens(&roster, NOW), ["old-0"]);
-        assert_eq!(roster.running().count(), 2);
+        let (mut member_list, mut watch) = (MemberList::default(), SilenceWatch::default());
+        member_list.enter("old", member(NOW - 60));
+        member_list.enter("recent", member(NOW - 1));
+        watch.observe(&mut member_list, Duration::ZERO, NOW);
+        assert_eq!(watch.silent_tokens(&member_list, NOW), ["old-0"]);
+        assert_eq!(member_list.running().count(), 2);
     }
 
     #[test]
     fn unlisted_gateways_need_two_traces_and_end_with_their_silence() {
-        let (mut roster, mut watch) = (Roster::default(), SilenceWatch::default());
+        let (mut member_list, mut watch) = (MemberList::default(), SilenceWatch::default());
         for finder_time in [NOW, NOW + 3] {
-            roster.note_unlisted(7, finder_time);
+            member_list.note_unlisted(7, finder_time);
         }
-        assert!(roster.may_have_unlisted() && roster.unlisted_since().is_none());
-        roster.note_unlisted(9, NOW - 100);
-        assert!(roster.unlisted_since().is_some() && roster.listed().count() == 0);
+        assert!(member_list.may_have_unlisted() && member_list.unlisted_since().is_none());
+        member_list.note_unlisted(9, NOW - 100);
+        assert!(member_list.unlisted_since().is_some() && member_list.listed().count() == 0);
         for _ in 0..20 {
-            watch.observe(&mut roster, ROUND, NOW);
+            watch.observe(&mut member_list, ROUND, NOW);
         }
-        assert!(!roster.may_have_unlisted() && roster.unlisted_since().is_none());
+        assert!(!member_list.may_have_unlisted() && member_list.unlisted_since().is_none());
     }
 
     #[test]
-    fn the_roster_is_bounded_in_size_and_time() {
-        let mut roster = Roster::default();
+    fn the_member_list_is_bounded_in_size_and_time() {
+        let mut member_list = MemberList::default();
         for n in 0..200 {
             let ended = Member { ended: Some(NOW + n), has_stopped: n > 0, ..member(NOW) };
-            roster.enter(&format!("ended-{n}"), ended);
+            member_list.enter(&format!("ended-{n}"), ended);
         }
-        assert_eq!(roster.members.len(), ENDED_MAX);
-        assert!(["ended-0", "ended-199"].iter().all(|id| roster.members.contains_key(*id)));
-        roster.enter("0", member(NOW + 200 + STOPPED_KEPT));
-        assert_eq!(roster.members.keys().collect::<Vec<_>>(), ["0", "ended-0"]);
+        assert_eq!(member_list.members.len(), ENDED_MAX);
+        assert!(["ended-0", "ended-199"].iter().all(|id| member_list.members.contains_key(*id)));
+        member_list.enter("0", member(NOW + 200 + STOPPED_KEPT));
+        assert_eq!(member_list.members.keys().collect::<Vec<_>>(), ["0", "ended-0"]);
         for n in 0..MEMBERS_MAX + 5 {
-            roster.enter(&n.to_string(), member(NOW + SILENT_KEPT + 1 + n as u64));
+            member_list.enter(&n.to_string(), member(NOW + SILENT_KEPT + 1 + n as u64));
         }
-        assert_eq!(roster.listed().count(), MEMBERS_MAX);
-        assert!(roster.unlisted_since().is_some());
+        assert_eq!(member_list.listed().count(), MEMBERS_MAX);
+        assert!(member_list.unlisted_since().is_some());
     }
 
     #[test]
     fn what_a_later_release_wrote_is_kept() {
-        let roster = Roster::parse(Some(br#"{"members":{"a":{"zone":"west"}},"leader":"a"}"#));
-        let written = serde_json::to_value(&roster).expect("JSON");
+        let member_list =
+            MemberList::parse(Some(br#"{"members":{"a":{"zone":"west"}},"leader":"a"}"#));
+        let written = serde_json::to_value(&member_list).expect("JSON");
         assert!(written["leader"] == "a" && written["members"]["a"]["zone"] == "west", "{written}");
     }
 
     proptest! {
         #[test]
-        fn fuzz_no_roster_stops_a_gateway(numbers in any::<[u64; 4]>(), cut in 0..300_usize) {
+        fn fuzz_no_member_list_stops_a_gateway(numbers in any::<[u64; 4]>(), cut in 0..300_usize) {
             let [since, seen, every, ended] = numbers.map(|n| if n % 2 == 0 { u64::MAX } else { n });
             let one = format!(r#"{{"since":{since},"seen":{seen},"every":{every}"#);
             let text = format!(r#"{{"members":{{"unlisted":{one}}},"b":{one},"ended":{ended}}}}}}}"#);
-            let mut roster = Roster::parse(Some(&text.as_bytes()[..cut.min(text.len())]));
-            roster.note_unlisted(1, NOW);
-            SilenceWatch::default().observe(&mut roster, ROUND, NOW);
-            roster.end_others("own", NOW);
-            roster.enter("own", member(NOW));
-            prop_assert_eq!(roster.running().count(), 1);
+            let mut member_list = MemberList::parse(Some(&text.as_bytes()[..cut.min(text.len())]));
+            member_list.note_unlisted(1, NOW);
+            SilenceWatch::default().observe(&mut member_list, ROUND, NOW);
+            member_list.end_others("own", NOW);
+            member_list.enter("own", member(NOW));
+            prop_assert_eq!(member_list.running().count(), 1);
         }
     }
 }

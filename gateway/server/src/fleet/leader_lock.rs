@@ -8,13 +8,13 @@ use std::time::Duration;
 use crate::records::lock::{Lock, while_renewing};
 use crate::records::metered::MeteredStore;
 
-/// After a crash, the duty is free after this time.
+/// After a crash, the leader lock is free after this time.
 const HELD_FOR: Duration = Duration::from_secs(6);
 const RENEW_EVERY: Duration = Duration::from_secs(2);
 
-pub(crate) struct Duty<'a>(Lock<'a>);
+pub(crate) struct LeaderLock<'a>(Lock<'a>);
 
-impl<'a> Duty<'a> {
+impl<'a> LeaderLock<'a> {
     pub(crate) fn new(store: &'a MeteredStore, name: String) -> Self {
         Self(Lock::new(store, name, HELD_FOR))
     }

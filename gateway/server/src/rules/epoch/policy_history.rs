@@ -1,11 +1,11 @@
-//! The register: since when a store is in use, and when its gateways used which rule set. Every gateway
+//! The policy history: since when a store is in use, and when its gateways used which rule set. Every gateway
 //! writes it periodically, and merges what others wrote.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// A rule set that was used within this many seconds is active. This is several times `REGISTER_EVERY`
+/// A rule set that was used within this many seconds is active. This is several times `HISTORY_EVERY`
 /// of `fleet/history.rs`, so that one late write does not end it.
 pub(crate) const ACTIVE_WINDOW: u64 = 60;
 
@@ -14,12 +14,12 @@ const SETS_MAX: usize = 32;
 
 /// Times are in seconds since 1970, by the gateways' clocks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Register {
+pub(crate) struct PolicyHistory {
     /// When a gateway first used this store.
     pub(crate) made: u64,
     /// The number of writes. It falls only if the store was replaced or restored.
     pub(crate) heartbeats: u64,
-    /// Whether the gateway that wrote it last is in the fleet's roster. Version 0.2.0 is not, and drops
+    /// Whether the gateway that wrote it last is in the fleet's member list. Version 0.2.0 is not, and drops
     /// this member when it writes.
     #[serde(default)]
     pub(crate) writer_is_listed: bool,
@@ -53,7 +53,7 @@ impl SecretMarks {
     }
 }
 
-impl Register {
+impl PolicyHistory {
     pub(crate) fn mark_used(&mut self, set: &str, secrets: &SecretMarks, now: u64) {
         if self.made == 0 {
             self.made = now;
@@ -76,7 +76,7 @@ impl Register {
         self.prune();
     }
 
-    /// Merges another gateway's register. Returns whether anything changed.
+    /// Merges another gateway's policy history. Returns whether anything changed.
     pub(crate) fn merge(&mut self, other: Self) -> bool {
         let before = self.clone();
         self.made = self.made.min(other.made);
@@ -153,17 +153,17 @@ mod tests {
 
     #[test]
     fn the_last_of_several_starts_within_a_second_serves() {
-        let mut register = Register::default();
+        let mut history = PolicyHistory::default();
         for set in ["c", "b", "a"] {
-            register.mark_used(set, &SecretMarks::default(), 1000);
+            history.mark_used(set, &SecretMarks::default(), 1000);
         }
-        let sets = register.sets.iter().map(|(set, used)| (used, set.as_str())).collect();
+        let sets = history.sets.iter().map(|(set, used)| (used, set.as_str())).collect();
         assert_eq!(in_force(sets), ["a"]);
     }
 
     #[test]
     fn merging_concurrent_writes_loses_nothing() {
-        let (mut one, mut two) = (Register::default(), Register::default());
+        let (mut one, mut two) = (PolicyHistory::default(), PolicyHistory::default());
         one.mark_used("a", &SecretMarks::default(), 1000);
         two.mark_used("b", &SecretMarks::default(), 1001);
         assert!(two.merge(one.clone()));
@@ -179,13 +179,13 @@ mod tests {
 
     #[test]
     fn the_oldest_rules_are_forgotten_first() {
-        let mut register = Register::default();
+        let mut history = PolicyHistory::default();
         for n in 0..100 {
-            register.mark_used(&n.to_string(), &SecretMarks::default(), 1000 + n);
+            history.mark_used(&n.to_string(), &SecretMarks::default(), 1000 + n);
         }
-        assert_eq!(register.sets.len(), SETS_MAX);
-        assert!(register.sets.contains_key("99") && !register.sets.contains_key("0"));
-        assert_eq!(register.heartbeats, 100);
+        assert_eq!(history.sets.len(), SETS_MAX);
+        assert!(history.sets.contains_key("99") && !history.sets.contains_key("0"));
+        assert_eq!(history.heartbeats, 100);
     }
 
     #[test]
