@@ -77,6 +77,6 @@ impl Fleet {
         let is_flushed = timeout(limit, self.unknown.flush()).await;
         drop(timeout(limit, self.membership.leave(is_flushed == Ok(true))).await);
         drop(timeout(limit, self.ledger.flush()).await);
-        drop(timeout(limit, self.history.write_history()).await);
+        drop(timeout(limit, self.history.write_policies()).await);
     }
 }

@@ -253,7 +253,7 @@ impl History {
     /// Writes the policy history before the first request, so that the next gateway that starts finds these
     /// policies. Then sends heartbeats and writes the policy history, until `stop` fires.
     pub(super) async fn start(self: &Arc<Self>, stop: &CancellationToken) {
-        self.write_history().await;
+        self.write_policies().await;
         periodic::spawn(stop, self, HEARTBEAT_INTERVAL, |history| async move {
             if history.handle.store.health().ready {
                 history.round().await;
@@ -272,7 +272,7 @@ impl History {
         }
         let serving = self.handle.generation.load().number;
         if lost.is_some() || self.writer.lock().await.is_due(serving) {
-            self.write_history().await;
+            self.write_policies().await;
         }
     }
 
@@ -299,7 +299,7 @@ impl History {
     }
 
     /// Records that the current policies are in use.
-    pub(super) async fn write_history(&self) {
+    pub(super) async fn write_policies(&self) {
         if !self.compared.load(Ordering::Relaxed) {
             return;
         }
