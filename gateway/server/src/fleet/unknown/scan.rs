@@ -3,19 +3,19 @@
 use std::time::Duration;
 
 use oncegate_core::Identity;
+use oncegate_store::internal::metadata_names::SCAN_LOCK;
 use oncegate_store::{Error, Listing, ScanFilter};
 use tokio::time::Instant;
 
 use super::sealing::{self, KeyChange};
 use super::write::{self, change_head};
 use crate::base::clock;
-use crate::fleet::duty::Duty;
+use crate::fleet::leader_lock::LeaderLock;
 use crate::fleet::membership::{FleetView, Membership};
 use crate::fleet::resolution;
 use crate::records::metered::MeteredStore;
 use crate::records::unknown_index::{Check, Scan, Snapshot};
 
-const DUTY: &str = "unknown-scan";
 /// A scan without a known reason, for what nobody notices: a failover that lost a write of the index.
 const SCAN_EVERY: u64 = 6 * 3600;
 /// The shortest pause, in seconds, while a reason lasts: gateways of an earlier release, or gaps.
@@ -72,7 +72,7 @@ pub(super) async fn if_due(
         read.await?;
         if due() { scan(store, membership, &copy.load_full()).await } else { Ok(()) }
     };
-    if let Some(Err(error)) = Duty::new(store, DUTY.to_owned()).hold(work).await {
+    if let Some(Err(error)) = LeaderLock::new(store, SCAN_LOCK.to_owned()).hold(work).await {
         tracing::warn!(%error, "the scan for unknown outcomes failed; it is tried again");
     }
 }

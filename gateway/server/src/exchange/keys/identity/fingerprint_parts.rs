@@ -8,7 +8,7 @@ use http::header::CONTENT_ENCODING;
 use oncegate_plugin_host::internal::{Entries, as_read_by_0_3, is_read_leniently};
 use oncegate_plugin_host::{self as plugin_host, JsonList, KeySource, Part, PartError};
 use oncegate_policy::JsonPointer;
-use oncegate_policy::internal::{BodyComparison, Comparison};
+use oncegate_policy::internal::{BodyComparison, FingerprintRule};
 
 use super::compat::Compat;
 use super::derivation::PluginOutput;
@@ -17,26 +17,26 @@ use super::media_type::{Format, is_plain_form};
 /// The parts from which `release` makes the fingerprint. A compressed body is compared by its
 /// content if that has at most `limit` bytes.
 pub(crate) fn compared_parts(
-    rule: Comparison<'_>,
+    rule: &FingerprintRule,
     output: &PluginOutput,
     limit: usize,
     release: Compat,
 ) -> Result<Entries, PartError> {
     let PluginOutput { tracking, view, .. } = output;
-    let compressed = (release == Compat::V0_1).then(|| view.as_sent()).flatten();
+    let compressed = release.reads_body_as_sent().then(|| view.as_sent()).flatten();
     let view = compressed.as_ref().unwrap_or(view);
     if !tracking.fingerprint.is_empty() {
         let strict = strict_view(output, &tracking.fingerprint, view);
         return Entries::of(&tracking.fingerprint, strict.as_ref().unwrap_or(view));
     }
-    let by_route = match rule.body {
+    let by_route = match &rule.body {
         BodyComparison::Raw => Part::BodyBytes,
         BodyComparison::Json { ignore } => json_part(ignore),
         BodyComparison::Multipart => Part::BodyMultipart,
         // No earlier release has this mode, so all identities get the same fingerprint.
         BodyComparison::MediaType { ignore } => return by_media_type(rule, ignore, output, limit),
     };
-    if release == Compat::V0_1 {
+    if release.compares_body_by_route() {
         let body = [by_route];
         let strict = strict_view(output, &body, view);
         return resolve(rule, &body, view, strict.as_ref().unwrap_or(view));
@@ -52,7 +52,7 @@ pub(crate) fn compared_parts(
 }
 
 fn by_media_type(
-    rule: Comparison<'_>,
+    rule: &FingerprintRule,
     ignore: &[JsonPointer],
     output: &PluginOutput,
     limit: usize,
@@ -102,7 +102,7 @@ impl PluginOutput {
 }
 
 fn resolve(
-    rule: Comparison<'_>,
+    rule: &FingerprintRule,
     body: &[Part],
     head_of: &plugin_host::Request,
     body_of: &plugin_host::Request,
