@@ -10,15 +10,17 @@ use std::time::Duration;
 use anyhow::Result;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use oncegate_store::internal::MemoKind;
+use oncegate_store::internal::metadata_names::{
+    MEMBER_LIST, NAMESPACE, POLICY_HISTORY, RULES_PREFIX,
+};
 use oncegate_store::{BACKUP_MEMO, LEDGER_HOURS, LedgerPage};
 use tokio::try_join;
 
 use super::lock::Lock;
-use super::side::{FOR_GOOD, NAMESPACE, Side};
-use crate::fleet::history::writer::{REGISTER, REGISTER_KEPT, RULES_LONGER, rules_of};
-use crate::fleet::membership::ROSTER;
-use crate::fleet::membership::roster::Roster;
-use crate::rules::epoch::register::Register;
+use super::side::{FOR_GOOD, Side};
+use crate::fleet::history::writer::{HISTORY_KEPT, RULES_LONGER, rules_of};
+use crate::fleet::membership::member_list::MemberList;
+use crate::rules::epoch::policy_history::PolicyHistory;
 use crate::rules::epoch::stored::StoredRules;
 
 /// A gateway that has written within this many seconds may be running. It writes every 10 s.
@@ -26,13 +28,13 @@ pub(super) const RECENT: u64 = 25;
 const PAGES_AT_ONCE: usize = 64;
 const MICROS_PER_SECOND: u64 = 1_000_000;
 
-async fn register(side: &Side) -> Result<Option<Register>> {
-    Ok(side.memo(REGISTER).await?.and_then(|text| serde_json::from_slice(&text).ok()))
+async fn history(side: &Side) -> Result<Option<PolicyHistory>> {
+    Ok(side.memo(POLICY_HISTORY).await?.and_then(|text| serde_json::from_slice(&text).ok()))
 }
 
 /// See [`crate::records::mark::Mark::origin`].
 pub(super) async fn origin(side: &Side) -> Result<Option<u64>> {
-    Ok(register(side).await?.map(|register| register.made))
+    Ok(history(side).await?.map(|history| history.made))
 }
 
 /// Whether this is a backup that no gateway has been started on.
@@ -42,16 +44,17 @@ pub(super) async fn is_backup(side: &Side) -> Result<bool> {
 
 /// Whether the last gateway that used the store was one that ignores marks.
 pub(super) async fn has_old_writer(side: &Side) -> Result<bool> {
-    Ok(register(side).await?.is_some_and(|register| !register.writer_is_listed))
+    Ok(history(side).await?.is_some_and(|history| !history.writer_is_listed))
 }
 
 /// Whether gateways that ignore marks may be running, alone or beside others.
 pub(super) async fn has_old_gateways(side: &Side) -> Result<bool> {
     let now = side.time().await?.0 / MICROS_PER_SECOND;
     let is_recent = |seen: u64| seen.saturating_add(RECENT) >= now;
-    let is_old = |register: Register| !register.writer_is_listed && is_recent(register.latest());
-    let roster = Roster::parse(side.memo(ROSTER).await?.as_deref());
-    Ok(register(side).await?.is_some_and(is_old) || roster.unlisted_seen().is_some_and(is_recent))
+    let is_old = |history: PolicyHistory| !history.writer_is_listed && is_recent(history.latest());
+    let member_list = MemberList::parse(side.memo(MEMBER_LIST).await?.as_deref());
+    Ok(history(side).await?.is_some_and(is_old)
+        || member_list.unlisted_seen().is_some_and(is_recent))
 }
 
 /// A Redis user may not read how long a value has left. So each gets its full lifetime again, as when a
@@ -60,19 +63,19 @@ pub(super) async fn copy_history(source: &Side, target: &Side) -> Result<()> {
     let put = async |name: &str, text: Option<Vec<u8>>, kept: Duration| {
         target.change(name, kept, |_| text.clone()).await
     };
-    let mut register = register(source).await?;
-    for set in register.iter().flat_map(|register| register.sets.keys()) {
+    let mut history = history(source).await?;
+    for set in history.iter().flat_map(|history| history.sets.keys()) {
         let Some(text) = source.memo(&rules_of(set)).await? else { continue };
         let rules = serde_json::from_slice::<StoredRules>(&text);
         let kept =
-            rules.map_or(REGISTER_KEPT, |rules| rules.known_for().saturating_add(RULES_LONGER));
+            rules.map_or(HISTORY_KEPT, |rules| rules.known_for().saturating_add(RULES_LONGER));
         put(&rules_of(set), Some(text), kept).await?;
     }
-    if let Some(register) = &mut register {
+    if let Some(history) = &mut history {
         // No gateway of an earlier release has written it to the target.
-        register.writer_is_listed = true;
+        history.writer_is_listed = true;
     }
-    put(REGISTER, register.and_then(|it| serde_json::to_vec(&it).ok()), REGISTER_KEPT).await?;
+    put(POLICY_HISTORY, history.and_then(|it| serde_json::to_vec(&it).ok()), HISTORY_KEPT).await?;
     if !target.is_shared {
         put(NAMESPACE, Some(target.namespace.clone().into_bytes()), FOR_GOOD).await?;
     }
@@ -84,14 +87,14 @@ pub(super) async fn copy_history(source: &Side, target: &Side) -> Result<()> {
 pub(super) async fn copy_others(source: &Side, target: &Side, lock: &Lock<'_>) -> Result<()> {
     let (ours, theirs) =
         try_join!(source.call(source.store.memo_names()), target.call(target.store.memo_names()))?;
-    let is_history = |name: &str| name == REGISTER || name.starts_with(&rules_of(""));
+    let is_history = |name: &str| name == POLICY_HISTORY || name.starts_with(RULES_PREFIX);
     let mut names: BTreeSet<String> = ours.into_iter().chain(theirs).collect();
     names.retain(|name| MemoKind::of(name) == MemoKind::OfRecords && !is_history(name));
     for name in names {
         let text = source.memo(&name).await?;
         lock.keep().await?;
         // Its own lifetime is not known. No record is kept for longer than this.
-        target.change(&name, REGISTER_KEPT, |_| text.clone()).await?;
+        target.change(&name, HISTORY_KEPT, |_| text.clone()).await?;
     }
     Ok(())
 }
@@ -122,18 +125,17 @@ pub(super) async fn copy_ledger(source: &Side, target: &Side, lock: &Lock<'_>) -
 
 #[cfg(test)]
 mod tests {
-    use super::super::lock;
+    use oncegate_store::internal::metadata_names::{MOVE_LOCK, UNKNOWN_HEAD};
+
     use super::*;
-    use crate::fleet::unknown::HEAD;
     use crate::records::mark;
 
-    /// The store knows these names only as text.
     #[test]
     fn what_describes_one_store_or_its_gateways_is_not_copied() {
         let marks = (0..mark::COPIES).map(mark::name);
-        for name in marks.chain([lock::NAME, NAMESPACE, BACKUP_MEMO].map(str::to_owned)) {
+        for name in marks.chain([MOVE_LOCK, NAMESPACE, BACKUP_MEMO].map(str::to_owned)) {
             assert_eq!(MemoKind::of(&name), MemoKind::OfStore, "{name}");
         }
-        assert_eq!([ROSTER, HEAD].map(MemoKind::of), [MemoKind::Rebuilt; 2]);
+        assert_eq!([MEMBER_LIST, UNKNOWN_HEAD].map(MemoKind::of), [MemoKind::Rebuilt; 2]);
     }
 }

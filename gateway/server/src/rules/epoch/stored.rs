@@ -10,17 +10,16 @@ use std::time::{Duration, SystemTime};
 
 use oncegate_core::hex;
 use oncegate_policy::internal::{
-    Coverage, RouteOutline, longest_record_lifetime, options, record_lifetime,
+    Coverage, Guard, Overlap, Route, RouteOutline, longest_record_lifetime, record_lifetime,
 };
-use oncegate_policy::policy::Guard;
-use oncegate_policy::{Component, Mode, Overlap, PathPattern, Route, RouteMatch};
+use oncegate_policy::{Component, Mode, PathPattern, RouteMatch};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+use super::policy_history::{SecretMarks, Usage, in_force};
 use super::previous::{
     PolicyText, PreviousOverlap, PreviousRoute, PreviousRoutes, endpoints, refusal_period,
 };
-use super::register::{SecretMarks, Usage, in_force};
 use super::removed::{self, RemovedGuards};
 use super::review::{Review, RouteChange, Trigger, problem, shortfall};
 use super::versions::BUILTIN_VERSION;
@@ -87,7 +86,7 @@ impl StoredRules {
                     retention_max: guard.retention_max.as_secs(),
                     known_for: refusal_period(guard).as_secs(),
                     record_lifetime: Some(record_lifetime(guard).as_secs()),
-                    words: PolicyText::of(guard, options(&generation.policy, route)),
+                    words: PolicyText::of(guard),
                     endpoints: endpoints(route),
                     is_shadow: Some(guard.mode == Mode::Shadow),
                     has_variants: guard.matches_variants,

@@ -8,8 +8,8 @@ use oncegate_core::internal::frame::frame_identity;
 use oncegate_core::{Framer, Identity, Key, Operation};
 use oncegate_plugin_host::internal::Entries;
 use oncegate_plugin_host::{self as plugin_host, KeySource, Tracking};
-use oncegate_policy::internal::options_of_rule;
-use oncegate_policy::{Component, Guard, KeyRule, PolicySet};
+use oncegate_policy::Component;
+use oncegate_policy::internal::{Guard, KeyRule, PolicySet};
 use sha2::{Digest, Sha256};
 
 use super::compat::Compat;
@@ -43,9 +43,9 @@ pub(crate) struct Derivation {
     pub(crate) basis: ScopeBasis,
     /// The client sent a key in the format of a derived key. It gets a separate identity.
     pub(crate) imitates_derived: bool,
-    /// Whether [`Compat::V0_1`] may give another identity.
+    /// Whether release 0.1.0 may give another identity.
     pub(crate) differs_in_0_1: bool,
-    /// Whether [`Compat::V0_2`] gives another identity.
+    /// Whether release 0.2.0 gives another identity.
     pub(crate) differs_in_0_2: bool,
 }
 
@@ -84,7 +84,7 @@ pub(crate) fn derivation_of(
     output: &PluginOutput,
     release: Compat,
 ) -> Result<Derivation, DerivationError> {
-    let compressed = (release == Compat::V0_1).then(|| output.view.as_sent()).flatten();
+    let compressed = release.reads_body_as_sent().then(|| output.view.as_sent()).flatten();
     let view = compressed.as_ref().unwrap_or(&output.view);
     let key = match &output.tracking.key {
         KeySource::Client(key) => key.clone(),
@@ -93,11 +93,12 @@ pub(crate) fn derivation_of(
     // A plugin's parts narrow the route's scope and never replace it.
     let narrowed = Entries::of(&output.tracking.scope, view)?;
     let scope = scope_of(rule.scope, view, release).or_else(|_| {
-        let source = options_of_rule(settings.policy, rule).scope_for(rule.scope, &view.headers);
+        let guard = settings.policy.guard_of(rule.operation);
+        let source = guard.map_or(rule.scope, |guard| guard.scope_for(rule.scope, &view.headers));
         scope_of(source, view, release).map_err(DerivationError::NoScope)
     })?;
     let whose = scope_digest(&scope.framed, &narrowed);
-    let imitates_derived = release != Compat::V0_1
+    let imitates_derived = release.separates_sent_keys()
         && !output.is_derived()
         && has_derived_form(&key)
         && may_derive(settings.policy, rule.plugins);

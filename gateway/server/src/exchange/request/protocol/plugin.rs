@@ -16,7 +16,7 @@ use oncegate_plugin_host::{
     Adapted, AdaptedMessage, Answer, DeriveError, GatewayRefusal, Interpretation, Plugin, Replay,
     Request,
 };
-use oncegate_policy::{Guard, Route};
+use oncegate_policy::internal::{Guard, Route};
 
 use super::plain::decompressed;
 use crate::base::blocking_pool::{is_large, may_be_large};
@@ -197,10 +197,7 @@ impl ProtocolPlugin {
             let collected = Limited::new(body, MESSAGE_MAX).collect().await.or(Err(too_large))?;
             trailers = collected.trailers().cloned();
             whole = collected.to_bytes();
-            if is_compressed(&head.headers) {
-                let content = decompressed(&mut head.headers, &whole);
-                whole = content.map_or(whole, |content| overload.fresh(content));
-            }
+            whole = decompressed(overload, &mut head.headers, &whole).unwrap_or(whole);
             body = Body::from(whole.clone());
         }
         let is_text = matches!(framing, Some(Framing::Text(_)));
