@@ -58,7 +58,7 @@ pub struct Guard {
     pub keep_key: bool,
     /// How long a key is refused after its record has expired. Zero disables this.
     pub refuse_for: Duration,
-    /// The status of that refusal.
+    /// The status that refuses an expired key.
     pub expired_status: u16,
     /// How long a reservation lives without renewal.
     pub lease: Duration,

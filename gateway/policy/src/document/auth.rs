@@ -69,7 +69,7 @@ table! {
             required "";
             example "identity";
         },
-        /// The path there: of the key set, or of the issuer's OpenID discovery document.
+        /// The path at `upstream`: of the key set, or of the issuer's OpenID discovery document.
         "path" => path: String {
             required "";
             example "/.well-known/jwks.json";
@@ -128,7 +128,7 @@ table! {
             required "";
             example "sessions";
         },
-        /// The path there.
+        /// The path at `upstream` that authenticates requests.
         "path" => path: String {
             required "";
             example "/verify";

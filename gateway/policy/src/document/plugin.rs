@@ -88,7 +88,7 @@ table! {
             required "";
             example "sha256:9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08";
         },
-        /// Its `config` before the change.
+        /// The plugin's `config` before the change.
         "config" => config: JsonText {
             absent "unchanged";
             example { "header": "Idempotency-Key" };

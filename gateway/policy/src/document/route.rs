@@ -47,7 +47,7 @@ table! {
             default "check";
             see "[Spelling](routing.md#spelling)";
         },
-        /// The name of the upstream that gets them.
+        /// The name of the upstream that gets the route's requests.
         "upstream" => upstream: String {
             required "";
             example "payments";
@@ -80,7 +80,8 @@ table! {
             default "reject";
             see "[Requests without a key](routing.md#requests-without-a-key)";
         },
-        /// The same for a request that lacks the header, cookie or credential of its scope, such as a sign-in.
+        /// What becomes of a request that lacks the header, cookie or credential of its scope, such
+        /// as a sign-in.
         /// With an authenticator, `"forward"` also lets a bad credential pass if the request has no key.
         "missing_scope" => missing_scope: MissingKey {
             absent "refused; with a cookie, as `missing_key`";
@@ -96,7 +97,8 @@ table! {
         /// With `true` you state that a retry has the same `Authorization` as its first attempt. It only
         /// ends the warning about refreshed tokens.
         "stable_scope" => stable_scope: bool { default false; },
-        /// Whose keys they are: those of an authenticated caller, of a header's or a cookie's value, or
+        /// Whose keys the route holds: those of an authenticated caller, of a header's or a
+        /// cookie's value, or
         /// shared by all clients.
         "scope" => scope: ScopeField {
             absent "required with `key`";
@@ -265,7 +267,7 @@ table! {
             from "1s" to "366d";
             example "7d";
         },
-        /// The status of that refusal (`key-expired`).
+        /// The status that refuses an expired key (`key-expired`).
         "status" => status: u16 {
             default EXPIRED_STATUS;
             among [409, 410, 422];

@@ -172,7 +172,7 @@ table! {
             default 1024;
             from 0 to 1_000_000;
         },
-        /// How long such a request waits.
+        /// How long a request waits while `max_running` operations run.
         "max_wait" => max_wait: Duration {
             default "1s";
             from "0s" to "1m";
@@ -271,7 +271,7 @@ table! {
         },
         /// The user to log in as, at Redis or PostgreSQL.
         "username" => username: String { example "oncegate"; },
-        /// The password of that user. Keep it out of files: `ONCEGATE_STORE__PASSWORD`.
+        /// The password for Redis or PostgreSQL. Keep it out of files: `ONCEGATE_STORE__PASSWORD`.
         "password" => password: Secret<String> {},
         /// A file with the password, instead of `password`, relative to the file that names it. It is read
         /// again when it changes.
@@ -284,7 +284,7 @@ table! {
         "sentinel_username" => sentinel_username: String { example "oncegate"; },
         /// The password for the sentinels. For `redis+sentinel://` only.
         "sentinel_password" => sentinel_password: Secret<String> {},
-        /// The same as `password_file`, for the sentinels.
+        /// A file with the password for the sentinels, instead of `sentinel_password`.
         "sentinel_password_file" => sentinel_password_file: String {
             example "/run/secrets/sentinel-password";
         },
@@ -311,7 +311,7 @@ table! {
             from 0 to 16;
             see "[Redis](../operations/redis.md)";
         },
-        /// How long the replicas may take. At most half of `timeout`.
+        /// How long the replicas may take to confirm a write. At most half of `timeout`.
         "wait_timeout" => wait_timeout: Duration {
             default "200ms";
             from "1ms" to "15s";
@@ -416,7 +416,8 @@ table! {
         /// a secret. Only the gateway's user should be able to write there. You may empty it at any
         /// time; files of replaced components stay until then.
         "directory" => directory: String { example "/var/cache/oncegate"; },
-        /// What authenticates the files: one that was not written under this secret is logged, not used
+        /// What authenticates the files in `directory`: one that was not written under this secret
+        /// is logged, not used
         /// and replaced. At least 16 bytes. Keep it out of files: `ONCEGATE_PLUGIN_CACHE__SECRET`.
         "secret" => secret: LongSecret { absent "`secrets.fingerprint`"; },
     }
@@ -445,7 +446,8 @@ table! {
             absent "`downloads` in `plugin_cache.directory`, or else in the user's cache";
             example "/var/cache/oncegate/downloads";
         },
-        /// The size of that directory. Beyond it the least recently used files are removed, but none that
+        /// The largest size of `directory`. Beyond it the least recently used files are removed,
+        /// but none that
         /// a gateway uses.
         "cache_size" => cache_size: Size {
             default "256MiB";
@@ -481,7 +483,8 @@ table! {
         /// The URL of your own pages about the gateway's errors: a problem's `type` is this text and its
         /// code. Without it a `type` is a URN.
         "base_url" => base_url: BaseUrl { example "https://api.example.com/problems/"; },
-        /// How these errors are written: as problem details, with a member `error` as many SDKs expect
+        /// How the gateway's own errors are written: as problem details, with a member `error` as
+        /// many SDKs expect
         /// it, or by a template of your own. It also counts where no route matches.
         "form" => form: ProblemForm {
             default "problem";

@@ -100,7 +100,8 @@ table! {
             default 5;
             from 0 to 1_000;
         },
-        /// How long such an endpoint is out of use. If all are, all are tried.
+        /// How long an endpoint is out of use after `eject_after` failures. If all are, all are
+        /// tried.
         "eject_for" => eject_for: Duration {
             default "10s";
             from "100ms" to "1h";
@@ -119,7 +120,7 @@ table! {
             required "";
             example "/healthz";
         },
-        /// Time from one question to the next.
+        /// Time from one health check to the next.
         "interval" => interval: Duration {
             default "5s";
             from "100ms" to "1h";
