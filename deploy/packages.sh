@@ -73,9 +73,9 @@ rm -rf "$out"
 mkdir -p "$out"
 
 # The documents for the archives and the Debian packages.
-papers=$scratch/papers
-mkdir "$papers"
-deploy/packages/papers.sh "$papers"
+manual=$scratch/manual
+mkdir "$manual"
+deploy/packages/documents.sh "$manual"
 deploy/packages/notices.py "${names[@]}" >"$scratch/THIRD-PARTY-NOTICES"
 for name in "${names[@]}"; do
   { cat LICENSE-MIT LICENSE-APACHE && deploy/packages/notices.py "$name"; } >"$scratch/$name.copyright"
@@ -92,7 +92,7 @@ compress() { # folder in the scratch directory
 
 archive() { # processor
   local folder=oncegate-$version-$1-linux name
-  cp -r "$papers" "$scratch/$folder"
+  cp -r "$manual" "$scratch/$folder"
   cp "$scratch/THIRD-PARTY-NOTICES" deploy/systemd/* deploy/events/oncegate-events.service "$scratch/$folder"
   for name in "${names[@]}"; do install -m 755 "${program[$name-$1]}" "$scratch/$folder/$name"; done
   compress "$folder"
@@ -103,7 +103,7 @@ debian_package() { # name, processor, folder of the control files, units…
   local documents=$root/usr/share/doc/$name
   mkdir -p "$root/DEBIAN" "$root/etc/$name" "$root/usr/lib/systemd/system" "$documents"
   install -D -m 755 "${program[$name-$2]}" "$root/usr/bin/$name"
-  cp -r "$papers/." "$documents"
+  cp -r "$manual/." "$documents"
   rm "$documents"/LICENSE-*
   cp "$scratch/$name.copyright" "$documents/copyright"
   for unit in "${@:4}"; do

@@ -16,7 +16,7 @@ fn targets(text: &str) -> impl Iterator<Item = &str> {
 #[test]
 fn a_page_in_a_package_leads_to_nothing_that_only_the_repository_has() {
     let directory = tempfile::tempdir().expect("a directory");
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/packages/papers.sh");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/packages/documents.sh");
     let copied = Command::new(script).arg(directory.path()).status().expect("the script runs");
     assert!(copied.success(), "{copied}");
     let (mut links, mut wrong) = (0, Vec::new());

@@ -110,8 +110,8 @@ pub async fn run_with(component: &Path, cache: &Path) -> Result<Report> {
     own.compile(&store)?;
     let mut scenarios = Vec::new();
     for keys in [Keys::PerIntent, Keys::Fingerprint] {
-        let played = play(keys, GatewaySetup { store: &store, own: Some(own) }).await;
-        scenarios.push(played.with_context(|| keys.title())?);
+        let scenario = run_scenario(keys, GatewaySetup { store: &store, own: Some(own) }).await;
+        scenarios.push(scenario.with_context(|| keys.title())?);
     }
     Ok(Report { scenarios })
 }
@@ -247,7 +247,7 @@ impl fmt::Display for Report {
 
 /// Runs one scenario on processes of its own.
 pub async fn scenario(keys: Keys, store: &Store) -> Result<Scenario> {
-    play(keys, GatewaySetup { store, own: None }).await
+    run_scenario(keys, GatewaySetup { store, own: None }).await
 }
 
 /// What the gateways of a scenario share.
@@ -295,7 +295,7 @@ impl CustomPlugin<'_> {
     }
 }
 
-async fn play(keys: Keys, machines: GatewaySetup<'_>) -> Result<Scenario> {
+async fn run_scenario(keys: Keys, machines: GatewaySetup<'_>) -> Result<Scenario> {
     let chain = Chain::start(keys, machines).await?;
     let first = chain.buy().await?;
     chain.settled().await;

@@ -72,8 +72,9 @@ impl Misconfigure {
             }
             let policy = trial::sound_policy(recipe).await.context(name)?;
             let cases = self.choose(recipe, &policy, self.seed.wrapping_add(number));
-            let mut results =
-                stream::iter(&cases).map(|case| self.play(recipe, case)).buffer_unordered(at_once);
+            let mut results = stream::iter(&cases)
+                .map(|case| self.run_case(recipe, case))
+                .buffer_unordered(at_once);
             let mut silent = 0;
             while let Some(verdicts) = results.next().await.transpose()? {
                 silent += usize::from(verdicts.iter().any(Verdict::is_silent));
@@ -120,7 +121,7 @@ impl Misconfigure {
         cases
     }
 
-    async fn play(&self, recipe: &'static Recipe, case: &Case) -> Result<Vec<Verdict>> {
+    async fn run_case(&self, recipe: &'static Recipe, case: &Case) -> Result<Vec<Verdict>> {
         let mut verdicts = Vec::new();
         for &way in &case.ways {
             let command = format!(

@@ -46,6 +46,7 @@ pub mod service;
 pub mod shapes;
 pub mod sources;
 pub mod store;
+pub mod suite;
 pub mod tls;
 pub mod upstream;
 pub mod usage;

@@ -1,35 +1,28 @@
-//! nginx as the upstream. Its access log counts the executions.
+//! How nginx is started, and nginx as an upstream whose access log counts the executions.
 
 use std::net::SocketAddr;
 
 use crate::program::{Program, Running};
 
-/// One server; `{options}` and `{server}` are the caller's.
-const NGINX: Program = Program {
+/// One server; `{options}` and `{server}` are the caller's. For another configuration, replace `files` by [`MAIN`]
+/// and your `http.conf`.
+pub const NGINX: Program = Program {
     name: "nginx",
     command: "nginx",
     arguments: &["-e", "stderr", "-p", "{dir}", "-c", "{dir}/nginx.conf"],
-    files: &[("nginx.conf", CONFIGURATION)],
+    files: &[MAIN, ("http.conf", ONE_SERVER)],
     version: &["-v"],
 };
 
-const CONFIGURATION: &str = "\
-daemon off;
-master_process off;
-pid {dir}/pid;
-events {}
-http {
-    client_body_temp_path {dir}/client_body;
-    proxy_temp_path {dir}/proxy;
-    fastcgi_temp_path {dir}/fastcgi;
-    uwsgi_temp_path {dir}/uwsgi;
-    scgi_temp_path {dir}/scgi;
-    log_format key '$http_idempotency_key';
-    access_log {dir}/access.log key;
-    server {
-        listen 127.0.0.1:{port} {options};
-        {server}
-    }
+/// The file that every nginx of the tests has. It includes `http.conf`.
+pub const MAIN: (&str, &str) = ("nginx.conf", include_str!("../nginx.conf"));
+
+const ONE_SERVER: &str = "\
+log_format key '$http_idempotency_key';
+access_log {dir}/access.log key;
+server {
+    listen 127.0.0.1:{port} {options};
+    {server}
 }
 ";
 

@@ -15,6 +15,7 @@ mod resp;
 mod sentinel;
 
 use std::env;
+use std::ffi::OsString;
 use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -58,6 +59,7 @@ pub struct Builder {
     role: Role,
     /// Of a cluster's bus.
     bus: Option<Port>,
+    command: Vec<OsString>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -95,6 +97,12 @@ impl Builder {
     pub fn config(mut self, name: &str, value: &str) -> Self {
         self.args.push(format!("--{name}"));
         self.args.push(value.to_owned());
+        self
+    }
+
+    /// Another server than the usual one, such as Valkey: a program, and its arguments before the settings.
+    pub fn command(mut self, command: &[OsString]) -> Self {
+        self.command = command.to_vec();
         self
     }
 
@@ -142,7 +150,17 @@ impl Builder {
         let tls = self.tls.as_ref().map(|_| Port::reserve());
         let ports = Ports { plain: Port::reserve(), tls, bus: self.bus.take() };
         let args = self.arguments(&ports);
-        let mut server = RedisServer { ports, args, dir, running: None, ready: self.role.ready() };
+        if self.command.is_empty() {
+            self.command.push(env::var_os(PROGRAM).unwrap_or_else(|| "redis-server".into()));
+        }
+        let mut server = RedisServer {
+            ports,
+            command: self.command,
+            args,
+            dir,
+            running: None,
+            ready: self.role.ready(),
+        };
         server.restart();
         server
     }
@@ -186,6 +204,7 @@ struct Ports {
 #[derive(Debug)]
 pub struct RedisServer {
     ports: Ports,
+    command: Vec<OsString>,
     args: Vec<String>,
     dir: TempDir,
     running: Option<Process>,
@@ -241,12 +260,11 @@ impl RedisServer {
     /// Starts it again on the same port and directory, after [`RedisServer::kill`].
     pub fn restart(&mut self) {
         self.kill();
-        let program = env::var_os(PROGRAM).unwrap_or_else(|| "redis-server".into());
         let path = self.dir().join("redis.log");
         let log = File::create(&path).expect("redis.log can be written");
         let stdio = [Stdio::null(), log.into(), Stdio::null()];
-        let mut command = Command::new(program);
-        command.args(&self.args).current_dir(self.dir());
+        let mut command = Command::new(&self.command[0]);
+        command.args(&self.command[1..]).args(&self.args).current_dir(self.dir());
         let mut process = Process::spawn(&command, Signal::SIGKILL, stdio).unwrap_or_else(|error| {
             panic!(
                 "{error}. These tests need Redis 7.0 or later, or Valkey: run `tests/setup.sh test`, \

@@ -1,4 +1,4 @@
-//! Runs a suite or a play until it finishes, panics, times out or is interrupted.
+//! Runs a suite or a case until it finishes, panics, times out or is interrupted.
 
 use std::any::Any;
 use std::panic::AssertUnwindSafe;
@@ -10,13 +10,13 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::score::Score;
 
-/// The timeout of one play. The longest compiles a Python plugin twice.
-const PLAYED_WITHIN: Duration = Duration::from_secs(540);
+/// The timeout of one case. The longest compiles a Python plugin twice.
+const CASE_TIMEOUT: Duration = Duration::from_secs(540);
 
 /// Runs until the end, or until this process is asked to end. Either drops the run, and with it every
 /// program.
 pub async fn until_ended(run: impl Future<Output = ExitCode>) -> ExitCode {
-    // A play reports its panics itself.
+    // A case reports its panics itself.
     std::panic::set_hook(Box::new(|_| ()));
     let mut ended = signal(SignalKind::terminate()).expect("signals can be waited for");
     tokio::select! {
@@ -26,13 +26,13 @@ pub async fn until_ended(run: impl Future<Output = ExitCode>) -> ExitCode {
     }
 }
 
-/// Runs a play with a timeout. A panic counts as a failure.
-pub async fn to_its_end(play: impl Future<Output = Score>) -> Score {
-    let play = AssertUnwindSafe(play).catch_unwind();
-    match tokio::time::timeout(PLAYED_WITHIN, play).await {
+/// Runs a case with a timeout. A panic counts as a failure.
+pub async fn to_its_end(case: impl Future<Output = Score>) -> Score {
+    let case = AssertUnwindSafe(case).catch_unwind();
+    match tokio::time::timeout(CASE_TIMEOUT, case).await {
         Ok(Ok(score)) => score,
         Ok(Err(panic)) => Score::failed(message(panic.as_ref())),
-        Err(_) => Score::failed(format!("not over after {PLAYED_WITHIN:?}")),
+        Err(_) => Score::failed(format!("not over after {CASE_TIMEOUT:?}")),
     }
 }
 

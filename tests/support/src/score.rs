@@ -1,9 +1,9 @@
-//! The execution counts and failures of a play.
+//! The execution counts and failures of a case.
 
 use std::fmt::Display;
 
-/// The findings of one play.
-#[derive(Debug, Default)]
+/// The findings of one case.
+#[derive(Clone, Debug, Default)]
 pub struct Score {
     /// Executions at the service.
     pub executed: usize,
@@ -13,7 +13,7 @@ pub struct Score {
     pub lost: usize,
     /// What else was not as it should be.
     pub wrong: Vec<String>,
-    /// Why it was not played, if this machine cannot play it.
+    /// Why it was not run, if this machine cannot run it.
     pub skipped: Option<String>,
 }
 
@@ -49,17 +49,17 @@ impl Score {
         }
     }
 
-    /// A play that could not be played to its end.
+    /// A case that could not be run to its end.
     pub fn failed(why: impl Display) -> Self {
         Self::default().sees(false, why)
     }
 
-    /// A play that this machine cannot play. It has not passed.
+    /// A case that this machine cannot run. It has not passed.
     pub fn skipped(why: impl Display) -> Self {
         Self { skipped: Some(why.to_string()), ..Self::default() }
     }
 
-    /// Whether it was played, and everything was right.
+    /// Whether it was run, and everything was right.
     pub fn passed(&self) -> bool {
         self.wrong.is_empty() && self.skipped.is_none()
     }
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn a_skipped_play_has_not_passed() {
+    fn a_skipped_case_has_not_passed() {
         assert!(!Score::skipped("no sandbox").passed());
     }
 }

@@ -259,7 +259,7 @@ impl Reply {
         pieces
     }
 
-    async fn play(&self, stream: &mut TcpStream, head_only: bool) -> io::Result<End> {
+    async fn write_to(&self, stream: &mut TcpStream, head_only: bool) -> io::Result<End> {
         let mut left = self.cut_after.unwrap_or(usize::MAX);
         for (gate, bytes) in self.pieces(head_only) {
             if let Some(gate) = gate {
@@ -488,7 +488,7 @@ async fn serve_one(wire: &mut Wire, connection: usize, shared: &Shared) -> io::R
         seen.executions.push(execution.clone());
     });
     let reply = shared.reply_to(&execution);
-    reply.play(&mut wire.stream, execution.method == "HEAD").await
+    reply.write_to(&mut wire.stream, execution.method == "HEAD").await
 }
 
 fn execution(

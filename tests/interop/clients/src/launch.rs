@@ -2,10 +2,11 @@
 
 use std::io;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
 use oncegate_test_support::process::{Process, Signal};
+use oncegate_test_support::suite;
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{ChildStdin, ChildStdout};
 use tokio::time::timeout;
@@ -15,14 +16,10 @@ const PROGRAMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/programs");
 /// Where `tests/setup.sh clients` installs.
 pub(crate) const INSTALLED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../target/clients");
 
-pub(crate) const PYTHON: &str = "{installed}/python/bin/python";
+pub(crate) const PYTHON: &str = "{python}";
 
 /// How long a program may take for its first line. A browser and a virtual machine need some seconds.
 const STARTS_WITHIN: Duration = Duration::from_secs(60);
-
-/// Proxies of this machine are not part of a client's default settings.
-const PROXIES: [&str; 6] =
-    ["http_proxy", "https_proxy", "all_proxy", "HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY"];
 
 pub(crate) type Output = Lines<BufReader<ChildStdout>>;
 
@@ -37,11 +34,8 @@ pub(crate) struct Launched {
 /// In `command`, `{programs}` is the folder beside this source, and `{installed}` is `target/clients`.
 pub(crate) async fn launch(command: &[&str], variables: &[(&str, &Path)]) -> io::Result<Launched> {
     let fill = |word: &&str| word.replace("{programs}", PROGRAMS).replace("{installed}", INSTALLED);
-    let mut process = Command::new(fill(&command[0]));
-    process.args(command[1..].iter().map(fill)).envs(variables.iter().copied());
-    for proxy in PROXIES {
-        process.env_remove(proxy);
-    }
+    let mut process = suite::command(command.iter().map(fill));
+    process.envs(variables.iter().copied());
     let stdio = [Stdio::piped(), Stdio::piped(), Stdio::inherit()];
     let mut child = Process::spawn(&process, Signal::SIGKILL, stdio)?;
     let input = ChildStdin::from_std(child.stdin.take().expect("stdin is a pipe"))?;

@@ -12,7 +12,6 @@ mod proxy;
 mod service;
 mod setup;
 mod signed_in;
-mod total;
 mod trial;
 
 use std::process::ExitCode;
@@ -20,6 +19,7 @@ use std::sync::Arc;
 
 use oncegate_test_support::run;
 use oncegate_test_support::score::Score;
+use oncegate_test_support::suite::{Runner, Suite};
 
 use crate::case::Case;
 use crate::client::{CLIENTS, Client};
@@ -27,65 +27,47 @@ use crate::launch::not_started;
 use crate::program::Program;
 use crate::protocols::LIBRARIES;
 use crate::setup::Setup;
-use crate::total::Total;
 use crate::trial::Trial;
-
-/// The argument that selects the quick clients.
-const QUICK: &str = "quick";
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    let asked: Vec<String> = std::env::args().skip(1).collect();
-    let mut names = CLIENTS.map(|client| client.name).to_vec();
-    names.extend(LIBRARIES.iter().map(|library| library.name));
-    names.push(signed_in::NAME);
-    let is_known = |word: &&String| *word == QUICK || names.contains(&word.as_str());
-    if let Some(unknown) = asked.iter().find(|word| !is_known(word)) {
-        eprintln!("there is no client {unknown}; there are {QUICK} and {}", names.join(" "));
-        return ExitCode::from(2);
-    }
-    run::until_ended(play(&asked)).await
+    let names = CLIENTS.map(|client| client.name).into_iter();
+    let names = names.chain(LIBRARIES.iter().map(|library| library.name)).chain([signed_in::NAME]);
+    Suite { name: "clients", choices: names.collect(), lost: None }.main(run_all).await
 }
 
-async fn play(asked: &[String]) -> ExitCode {
-    let is_named = |name: &str| asked.iter().any(|word| word == name);
-    let is_asked =
-        |name, is_quick| asked.is_empty() || is_named(name) || (is_quick && is_named(QUICK));
-    let clients = CLIENTS.iter().filter(|client| is_asked(client.name, client.is_quick));
-    let libraries = LIBRARIES.iter().filter(|library| is_asked(library.name, library.is_quick));
-    let total = Total::default();
+async fn run_all(runner: &Runner) {
+    let clients = CLIENTS.iter().filter(|client| runner.selects(&[client.name], client.is_quick));
+    let libraries =
+        LIBRARIES.iter().filter(|library| runner.selects(&[library.name], library.is_quick));
     // The HTTP clients wait most of the time, so both parts run side by side.
-    tokio::join!(
-        play_http(clients.collect(), &total),
-        protocols::play(libraries.collect(), is_named(QUICK), &total),
-    );
-    if is_asked(signed_in::NAME, false) {
-        signed_in::play(&total).await;
+    tokio::join!(run_http(clients.collect(), runner), protocols::run(libraries.collect(), runner),);
+    if runner.selects(&[signed_in::NAME], false) {
+        signed_in::run(runner).await;
     }
-    total.finish()
 }
 
-async fn play_http(clients: Vec<&Client>, total: &Total) {
+async fn run_http(clients: Vec<&Client>, runner: &Runner) {
     if clients.is_empty() {
         return;
     }
     let setup = Setup::start().await;
     for client in clients {
-        play_client(client, &setup, total).await;
+        run_client(client, &setup, runner).await;
     }
 }
 
 /// Runs every case that this client supports.
-async fn play_client(client: &Client, setup: &Setup, total: &Total) {
+async fn run_client(client: &Client, setup: &Setup, runner: &Runner) {
     let program = match Program::start(client.command, &setup.trusted()).await {
         Ok(program) => Arc::new(program),
-        Err(error) => return total.add(client.name, "start", &Score::failed(not_started(&error))),
+        Err(error) => return runner.add(client.name, "start", &Score::failed(not_started(&error))),
     };
     let trial = Trial::open(setup, client, Arc::clone(&program)).await;
     for case in Case::ALL.into_iter().filter(|case| client.can(*case)) {
-        total.add(client.name, case.name(), &run::to_its_end(trial.play(case)).await);
+        runner.add(client.name, case.name(), &run::to_its_end(trial.run(case)).await);
     }
-    total.print(client.name, &program.name);
+    runner.print(client.name, &program.name);
     drop(trial);
     if let Some(program) = Arc::into_inner(program) {
         program.end().await;

@@ -21,6 +21,7 @@ use futures::{FutureExt, StreamExt, stream};
 use oncegate_test_support::StoreKind;
 use oncegate_test_support::run::to_its_end;
 use oncegate_test_support::score::Score;
+use oncegate_test_support::suite::Runner;
 use oncegate_test_support::wait::PATIENCE;
 
 use self::deployment::Deployment;
@@ -30,7 +31,6 @@ pub(crate) use self::table::LIBRARIES;
 use self::table::{Case, Library, SERVERS, Server};
 use self::trial::Trial;
 use crate::launch::not_started;
-use crate::total::Total;
 
 /// How many servers are tried at a time. Most of a run waits for leases and the pauses of libraries.
 const SERVERS_AT_A_TIME: usize = 4;
@@ -38,24 +38,24 @@ const SERVERS_AT_A_TIME: usize = 4;
 /// After this many cases that timed out, the others on the same gateways count as failed.
 const TIMEOUTS_MAX: usize = 2;
 
-/// With `only_quick`, leaves out the servers that are slow to install.
-pub(crate) async fn play(libraries: Vec<&'static Library>, only_quick: bool, total: &Total) {
+/// A quick run leaves out the servers that are slow to install.
+pub(crate) async fn run(libraries: Vec<&'static Library>, runner: &Runner) {
     let mut callers = Vec::new();
     for library in libraries {
         match Caller::start(library).await {
             Ok(caller) => callers.push(caller),
-            Err(error) => total.add(library.name, "start", &Score::failed(not_started(&error))),
+            Err(error) => runner.add(library.name, "start", &Score::failed(not_started(&error))),
         }
     }
-    stream::iter(SERVERS.iter().filter(|server| server.is_quick || !only_quick))
-        .for_each_concurrent(SERVERS_AT_A_TIME, |server| play_server(server, &callers, total))
+    stream::iter(SERVERS.iter().filter(|server| server.is_quick || !runner.is_quick()))
+        .for_each_concurrent(SERVERS_AT_A_TIME, |server| run_server(server, &callers, runner))
         .await;
     for caller in &callers {
-        total.print(caller.library.name, &caller.version);
+        runner.print(caller.library.name, &caller.version);
     }
 }
 
-async fn play_server(server: &'static Server, callers: &[Caller], total: &Total) {
+async fn run_server(server: &'static Server, callers: &[Caller], runner: &Runner) {
     let speaks = |caller: &&Caller| caller.library.protocol.name == server.protocol.name;
     let callers: Vec<&Caller> = callers.iter().filter(speaks).collect();
     if callers.is_empty() {
@@ -63,20 +63,20 @@ async fn play_server(server: &'static Server, callers: &[Caller], total: &Total)
     }
     let service = match Service::start(server).await {
         Ok(service) => service,
-        Err(error) => return total.add(server.name, "start", &Score::failed(not_started(&error))),
+        Err(error) => return runner.add(server.name, "start", &Score::failed(not_started(&error))),
     };
     let on_store = async |store| {
-        let played = AssertUnwindSafe(play_store(&service, store, &callers, total)).catch_unwind();
+        let cases = AssertUnwindSafe(run_store(&service, store, &callers, runner)).catch_unwind();
         // Cases report their own panics. What is left is a gateway that does not start or reload.
-        if let Err(panic) = played.await {
+        if let Err(panic) = cases.await {
             let why = panic.downcast_ref::<String>().map_or("a panic", String::as_str);
-            total.add(server.name, &format!("gateways on {store:?}"), &Score::failed(why));
+            runner.add(server.name, &format!("gateways on {store:?}"), &Score::failed(why));
         }
     };
     tokio::join!(on_store(StoreKind::Redis), on_store(StoreKind::Embedded));
 }
 
-async fn play_store(service: &Service, store: StoreKind, callers: &[&Caller], total: &Total) {
+async fn run_store(service: &Service, store: StoreKind, callers: &[&Caller], runner: &Runner) {
     let deployment = Deployment::start(service, store).await;
     let trials = Trial::all(service, &deployment, callers);
     let of = |cases: fn(Case) -> bool| trials.iter().filter(move |trial| cases(trial.case));
@@ -85,20 +85,20 @@ async fn play_store(service: &Service, store: StoreKind, callers: &[&Caller], to
         for trial in of(cases) {
             let began = Instant::now();
             let score = match timeouts < TIMEOUTS_MAX {
-                true => to_its_end(trial.play()).await,
-                false => Score::failed("not played after the timeouts above"),
+                true => to_its_end(trial.run()).await,
+                false => Score::failed("not run after the timeouts above"),
             };
             timeouts += usize::from(began.elapsed() >= PATIENCE);
-            trial.report(&score, total);
+            trial.report(&score, runner);
         }
     };
     in_turn(|case| !matches!(case, Case::ClientStream | Case::InProgress | Case::Killed)).await;
     // These need no counter, and a refusal takes two seconds.
     join_all(of(|case| case == Case::ClientStream).map(async |trial| {
-        trial.report(&to_its_end(trial.play()).await, total);
+        trial.report(&to_its_end(trial.run()).await, runner);
     }))
     .await;
     deployment.set(r#"in_flight = "conflict""#).await;
     in_turn(|case| case == Case::InProgress).await;
-    kill::play(&deployment, of(|case| case == Case::Killed).collect(), total).await;
+    kill::run(&deployment, of(|case| case == Case::Killed).collect(), runner).await;
 }

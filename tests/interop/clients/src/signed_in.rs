@@ -8,29 +8,29 @@ use std::time::Duration;
 
 use oncegate_test_support::gateway::binary;
 use oncegate_test_support::score::Score;
+use oncegate_test_support::suite::Runner;
 use serde_json::Value;
 use tokio::time::timeout;
 
 use crate::launch::{Output, launch, not_started};
-use crate::total::Total;
 
 pub(crate) const NAME: &str = "signed-in";
 
 const CASE_TIMEOUT: Duration = Duration::from_secs(300);
 
-pub(crate) async fn play(total: &Total) {
+pub(crate) async fn run(runner: &Runner) {
     let (command, gateway) = (["node", "{programs}/signed-in/cases.js"], binary());
     let mut program = match launch(&command, &[("ONCEGATE_BIN", gateway.as_path())]).await {
         Ok(program) => program,
-        Err(error) => return total.add(NAME, "start", &Score::failed(not_started(&error))),
+        Err(error) => return runner.add(NAME, "start", &Score::failed(not_started(&error))),
     };
-    if let Err(error) = count(&mut program.output, total).await {
-        total.add(NAME, "end", &Score::failed(error));
+    if let Err(error) = count(&mut program.output, runner).await {
+        runner.add(NAME, "end", &Score::failed(error));
     }
-    total.print(NAME, &program.first_line);
+    runner.print(NAME, &program.first_line);
 }
 
-async fn count(output: &mut Output, total: &Total) -> io::Result<()> {
+async fn count(output: &mut Output, runner: &Runner) -> io::Result<()> {
     while let Some(line) = timeout(CASE_TIMEOUT, output.next_line()).await?? {
         if line == "end" {
             return Ok(());
@@ -39,7 +39,7 @@ async fn count(output: &mut Output, total: &Total) -> io::Result<()> {
         let number = |name: &str| serde_json::from_value::<usize>(case[name].clone());
         let score = Score::of("the order", number("expected")?, number("executed")?);
         let score = score.sees(case["error"].is_null(), &case["error"]);
-        total.add(NAME, case["name"].as_str().unwrap_or_default(), &score);
+        runner.add(NAME, case["name"].as_str().unwrap_or_default(), &score);
     }
     Err(io::Error::other("the program ended before its last case"))
 }

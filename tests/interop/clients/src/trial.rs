@@ -55,7 +55,7 @@ impl<'a> Trial<'a> {
         }
     }
 
-    pub(crate) async fn play(&self, case: Case) -> Score {
+    pub(crate) async fn run(&self, case: Case) -> Score {
         match case {
             Case::First => self.first().await,
             Case::Repeat => self.several(2, self.request(&self.proxy)).await,

@@ -1,6 +1,7 @@
 //! The programs on both sides of the gateway, and how each is run. `tests/setup.sh neighbours`
 //! installs them.
 
+use oncegate_test_support::nginx;
 use oncegate_test_support::program::Program;
 
 /// Every proxy gets the port of its `{service}`, and some get the `{host}` that they serve.
@@ -22,16 +23,13 @@ pub const ENVOY_MESH: Program =
 
 /// Further `{rules}` of its server are the caller's.
 pub const NGINX_PROXY: Program = Program {
-    name: "nginx",
-    command: "nginx",
-    arguments: &["-e", "stderr", "-p", "{dir}", "-c", "{dir}/nginx.conf"],
-    files: &[("nginx.conf", include_str!("../programs/nginx-proxy.conf"))],
-    version: &["-v"],
+    files: &[nginx::MAIN, ("http.conf", include_str!("../programs/nginx-proxy.conf"))],
+    ..nginx::NGINX
 };
 
 /// With the keep-alive timeout `{patience}`.
 pub const NGINX: Program = Program {
-    files: &[("nginx.conf", include_str!("../programs/nginx-service.conf"))],
+    files: &[nginx::MAIN, ("http.conf", include_str!("../programs/nginx-service.conf"))],
     ..NGINX_PROXY
 };
 
@@ -149,24 +147,11 @@ const JETTY_SERVICE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/programs/Refus
 const JETTY_CLASSES: &str = "/usr/share/java/jetty9-server.jar:/usr/share/java/jetty9-http.jar:\
     /usr/share/java/jetty9-io.jar:/usr/share/java/jetty9-util.jar:/usr/share/java/servlet-api.jar";
 
-/// A store that writes everything to its append-only file.
+/// A store. `RedisServer` starts it, with its own arguments.
 pub const REDIS_7: Program = Program {
     name: "Redis",
     command: "redis-server",
-    arguments: &[
-        "--bind",
-        "127.0.0.1",
-        "--port",
-        "{port}",
-        "--dir",
-        "{dir}",
-        "--save",
-        "",
-        "--appendonly",
-        "yes",
-        "--repl-diskless-sync-delay",
-        "0",
-    ],
+    arguments: &[],
     files: &[],
     version: &["--version"],
 };
@@ -177,16 +162,13 @@ pub const REDIS_8: Program = Program { command: "redis-server-8", ..REDIS_7 };
 /// Valkey, a fork of Redis.
 pub const VALKEY: Program = Program { name: "Valkey", command: "valkey-server", ..REDIS_7 };
 
-/// Redis on a disk with slow `fsync`, with the settings for full durability.
-pub const REDIS_SLOW: Program = Program {
-    command: "sh",
-    arguments: &["slow.sh", "{port}"],
-    files: &[
-        ("slow.c", include_str!("../programs/slow-disk.c")),
-        ("slow.sh", include_str!("../programs/slow-redis.sh")),
-    ],
-    version: &["-c", "exec redis-server --version"],
-    ..REDIS_7
+/// Builds the `{library}` that makes `fsync` slow.
+pub const SLOW_DISK: Program = Program {
+    name: "cc",
+    command: "cc",
+    arguments: &["-shared", "-fPIC", "-o", "{library}", "slow.c", "-ldl"],
+    files: &[("slow.c", include_str!("../programs/slow-disk.c"))],
+    version: &["--version"],
 };
 
 /// The gateway itself, alone with a small disk. Its `{policy}` is the caller's.
@@ -214,12 +196,11 @@ pub const APOLLO: Program = Program {
     version: &["-p", APOLLO_VERSION],
 };
 
-const APOLLO_PACKAGES: &str =
-    concat!(env!("CARGO_MANIFEST_DIR"), "/../../../target/neighbours/node");
+const APOLLO_PACKAGES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 const APOLLO_VERSION: &str = concat!(
     "require('",
     env!("CARGO_MANIFEST_DIR"),
-    "/../../../target/neighbours/node/node_modules/@apollo/client/package.json').version"
+    "/../node_modules/@apollo/client/package.json').version"
 );
 
 /// Compresses bodies.

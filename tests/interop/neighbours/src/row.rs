@@ -12,43 +12,43 @@ pub struct Row {
     /// What happens, in a sentence.
     pub situation: &'static str,
     /// Each counts as one test.
-    pub plays: &'static [Play],
+    pub cases: &'static [Case],
 }
 
 /// The situation with certain programs.
-pub struct Play {
+pub struct Case {
     programs: Programs,
     /// Whether it is part of `make neighbours ROWS=quick`.
     pub quick: bool,
-    /// Plays it. A panic counts as a failure.
+    /// Runs it. A panic counts as a failure.
     run: Run,
 }
 
-/// The programs of a play, in the order in which they are named.
+/// The programs of a case, in the order in which they are named.
 pub type Programs = &'static [&'static Program];
 
 type Run = fn(Programs) -> LocalBoxFuture<'static, Score>;
 
-impl Play {
-    /// A play of `ROWS=quick`. It needs no extra programs.
+impl Case {
+    /// A case of `ROWS=quick`. It needs no extra programs.
     pub const fn quick(programs: Programs, run: Run) -> Self {
         Self { programs, quick: true, run }
     }
 
-    /// A play that only the full suite runs.
+    /// A case that only the full suite runs.
     pub const fn full(programs: Programs, run: Run) -> Self {
         Self { programs, quick: false, run }
     }
 
     /// The programs with their versions, or which one is missing.
-    pub fn cast(&self) -> Result<String, String> {
+    pub fn versions(&self) -> Result<String, String> {
         let introduced = self.programs.iter().map(|program| program.introduction());
         let names: Result<Vec<String>, _> = introduced.collect();
         names.map(|names| names.join(", ")).map_err(|error| error.to_string())
     }
 
     /// Runs it and returns its score.
-    pub async fn play(&self) -> Score {
+    pub async fn run(&self) -> Score {
         run::to_its_end((self.run)(self.programs)).await
     }
 }

@@ -15,7 +15,8 @@ const SHARED: &str = "shared.toml";
 const EVERY: &str = "every-recipe";
 
 /// One table of a file in `cases/`. Its texts may contain `{programs}`, `{installed}` (`target/recipes`),
-/// `{dir}` (a new folder for this run), `{recipe}` and `{port}` (the upstream's).
+/// `{dir}` (a new folder for this run), `{recipe}` and `{port}` (the upstream's). Commands may also have `{common}`
+/// (`tests/interop/common`) and `{python}`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Case {
@@ -43,16 +44,16 @@ pub(crate) struct Case {
     #[serde(default)]
     pub(crate) derived: bool,
     pub(crate) crash: AfterCrash,
-    /// Scenarios that this client cannot play, each with the reason.
+    /// Scenarios that this client cannot run, each with the reason.
     #[serde(default)]
     pub(crate) without: BTreeMap<String, String>,
-    /// More scenarios, which the client program plays itself.
+    /// More scenarios, which the client program runs itself.
     #[serde(default)]
     pub(crate) own: Vec<String>,
     /// Whether `recipes quick` runs it.
     #[serde(default)]
     pub(crate) quick: bool,
-    /// Whether it plays only `own`, and not the usual scenarios.
+    /// Whether it runs only `own`, and not the usual scenarios.
     #[serde(default)]
     pub(crate) only_own: bool,
 }

@@ -14,17 +14,15 @@ use std::time::{Duration, Instant};
 
 use oncegate_test_support::run;
 use oncegate_test_support::score::Score;
+use oncegate_test_support::suite::{Runner, Suite};
 use oncegate_test_support::wait::within;
 
 use crate::case::Case;
 use crate::scenario::Scenario;
 use crate::stage::Stage;
 
-/// The argument that selects the quick cases.
-const QUICK: &str = "quick";
-
 /// The timeout of one scenario.
-const PLAYED_WITHIN: Duration = Duration::from_secs(180);
+const SCENARIO_TIMEOUT: Duration = Duration::from_secs(180);
 
 #[tokio::main]
 async fn main() -> ExitCode {
@@ -35,40 +33,25 @@ async fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    let asked: Vec<String> = std::env::args().skip(1).collect();
-    let selects = |word: &String, name: &String, case: &Case| {
-        word == name || *word == case.recipe || (word == QUICK && case.quick)
-    };
-    if !asked.iter().all(|word| cases.iter().any(|(name, case)| selects(word, name, case))) {
-        let names: Vec<&str> = cases.keys().map(String::as_str).collect();
-        eprintln!("usage: recipes [{QUICK} | RECIPE | CASE]…\ncases: {}", names.join(" "));
-        return ExitCode::from(2);
-    }
-    let chosen = cases.iter().filter(|(name, case)| {
-        asked.is_empty() || asked.iter().any(|word| selects(word, name, case))
-    });
-    run::until_ended(async {
-        let (mut passed, mut played, mut too_many, mut swallowed) = (0, 0, 0, 0);
-        for (name, case) in chosen {
-            let scores = play(name, case).await;
-            played += 1;
-            too_many += scores.iter().map(|score| score.too_many).sum::<usize>();
-            swallowed += scores.iter().map(|score| score.lost).sum::<usize>();
-            match scores.iter().all(Score::passed) {
-                true => passed += 1,
-                false => println!("{name}: its policy and logs are in target/recipes/runs/{name}"),
+    let names = cases.iter().flat_map(|(name, case)| [name.as_str(), case.recipe.as_str()]);
+    let suite = Suite { name: "recipes", choices: names.collect(), lost: Some("swallowed") };
+    let selected = async |runner: &Runner| {
+        for (name, case) in &cases {
+            if runner.selects(&[name.as_str(), case.recipe.as_str()], case.quick) {
+                let score = run_case(name, case).await;
+                runner.add(
+                    name,
+                    &format!("with policy and logs in target/recipes/runs/{name}"),
+                    &score,
+                );
             }
         }
-        println!(
-            "recipes: {passed} passed of {played}, executions too many: {too_many}, swallowed: {swallowed}"
-        );
-        if passed == played { ExitCode::SUCCESS } else { ExitCode::FAILURE }
-    })
-    .await
+    };
+    suite.main(selected).await
 }
 
-/// Plays every scenario of a case, and prints a line for each.
-async fn play(name: &str, case: &Case) -> Vec<Score> {
+/// Runs every scenario of a case, and prints a line for each.
+async fn run_case(name: &str, case: &Case) -> Score {
     let stage = OnceCell::new();
     let started = run::to_its_end(async {
         match Stage::start(name, case).await {
@@ -78,11 +61,8 @@ async fn play(name: &str, case: &Case) -> Vec<Score> {
         Score::default()
     })
     .await;
-    let Some(stage) = stage.get() else {
-        println!("{name:<24} FAILED to start: {}", started.wrong.join("; "));
-        return vec![started];
-    };
-    let mut scores = Vec::new();
+    let Some(stage) = stage.get() else { return started };
+    let mut total = Score::default();
     for scenario in Scenario::all(case) {
         let label = format!("{name:<24} {:<28}", scenario.name());
         if let Some(reason) = case.without.get(scenario.name()) {
@@ -90,12 +70,14 @@ async fn play(name: &str, case: &Case) -> Vec<Score> {
             continue;
         }
         let began = Instant::now();
-        let score = run::to_its_end(within(PLAYED_WITHIN, "its end", scenario.play(stage))).await;
+        let score = run::to_its_end(within(SCENARIO_TIMEOUT, "its end", scenario.run(stage))).await;
         match score.passed() {
             true => println!("{label} ok, {:.1} s", began.elapsed().as_secs_f32()),
             false => println!("{label} FAILED: {}", score.wrong.join("; ")),
         }
-        scores.push(score);
+        total.too_many += score.too_many;
+        total.lost += score.lost;
+        total = total.sees(score.passed(), scenario.name());
     }
-    scores
+    total
 }

@@ -75,7 +75,7 @@ impl<'a> Scenario<'a> {
         }
     }
 
-    pub(crate) async fn play(self, stage: &Stage<'_>) -> Score {
+    pub(crate) async fn run(self, stage: &Stage<'_>) -> Score {
         let item = self.name();
         match self {
             Self::Ordinary => ordinary(stage).await,

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use oncegate_test_support::process::{Process, Signal};
 use oncegate_test_support::proxy::{FaultProxy, Filter, Network, Toward};
 use oncegate_test_support::sources::repository;
 use oncegate_test_support::wait::until;
-use oncegate_test_support::{Gateway, Port, operator};
+use oncegate_test_support::{Gateway, Port, operator, suite};
 use tokio::net::TcpStream;
 use tokio::sync::{Mutex, Notify};
 
@@ -22,10 +22,6 @@ use crate::journal::Journal;
 /// If set, a recipe is read from its file, so that a change can be tried without building `oncegate`. The
 /// case's arguments for `init` then have no effect.
 const FROM_FILES: &str = "RECIPES_FROM_FILES";
-
-/// A client must reach only this machine.
-const PROXIES: [&str; 6] =
-    ["http_proxy", "https_proxy", "all_proxy", "HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY"];
 
 pub(crate) struct Stage<'a> {
     pub(crate) client: Client,
@@ -169,17 +165,12 @@ impl Place<'_> {
     }
 
     fn command(&self, words: &[String]) -> io::Result<Command> {
-        let mut words = words.iter().map(|word| self.fill(word));
-        let mut command = Command::new(words.next().ok_or(io::Error::other("an empty command"))?);
-        command.args(words).current_dir(&self.folder);
+        let mut command = suite::command(words.iter().map(|word| self.fill(word)));
+        command.current_dir(&self.folder);
         command.env("PORT", self.port.number().to_string());
         command.env("JOURNAL", self.journal.address().port().to_string());
         command.env("INSTALLED", installed()?).env("ONCEGATE", binary());
-        command.env("PYTHONPATH", Path::new(SUITE).join("programs/common"));
         command.envs(self.case.env.iter().map(|(name, value)| (name, self.fill(value))));
-        for proxy in PROXIES {
-            command.env_remove(proxy);
-        }
         Ok(command)
     }
 

@@ -2,18 +2,18 @@
 
 use std::path::Path;
 
+use crate::attempts::{self, EXECUTED, Outcomes, Results, Step};
 use crate::files::{expand, here, lines, read};
 use crate::kinds::Catalogue;
-use crate::play::{self, EXECUTED, Outcomes, Played, Step};
 use crate::release::Release;
 use crate::setup::{Rules, Setup, Site};
 
 /// The outcomes of one release alone.
 #[derive(Debug, Default)]
 pub struct Expected {
-    with_overlap: Played,
+    with_overlap: Results,
     /// Of the kinds whose routes differ before the overlap.
-    before_overlap: Played,
+    before_overlap: Results,
     /// The words of each correction that came after the release.
     corrections: Vec<String>,
 }
@@ -35,14 +35,17 @@ impl Expected {
     /// Runs all kinds against the release alone.
     pub(crate) async fn ask(release: &Release, catalogue: &Catalogue, policy: &Path) -> Self {
         let mut owed = Self { corrections: corrections(release), ..Self::default() };
-        for (overlap, played) in [(true, &mut owed.with_overlap), (false, &mut owed.before_overlap)]
+        for (overlap, results) in
+            [(true, &mut owed.with_overlap), (false, &mut owed.before_overlap)]
         {
             let site = Site::new(Setup::reference(overlap), policy).await;
             let gateway = site.release(release).start().await;
             let mut kinds = catalogue.kinds("alone");
             kinds.retain(|kind| overlap || kind.has_overlap());
-            play::each(&kinds, played, |kind| play::whole(&site.service, kind, &gateway, &gateway))
-                .await;
+            attempts::each(&kinds, results, |kind| {
+                attempts::whole(&site.service, kind, &gateway, &gateway)
+            })
+            .await;
         }
         owed
     }
@@ -93,12 +96,12 @@ impl Expected {
 
     /// One line for each kind: its name, then `step: outcome`, with ` | ` between them.
     pub(crate) fn text(&self) -> String {
-        let section = |played: &Played| -> String {
+        let section = |results: &Results| -> String {
             let line = |(kind, outcomes): (&String, &Outcomes)| {
                 let steps = outcomes.iter().map(|(step, how)| format!(" | {}: {how}", step.name()));
                 format!("{kind}{}\n", steps.collect::<String>())
             };
-            played.iter().map(line).collect()
+            results.iter().map(line).collect()
         };
         format!(
             "{}\n{BEFORE_OVERLAP}\n{}",
@@ -117,7 +120,7 @@ impl Expected {
             let (kind, cells) = line.split_once(" | ")?;
             Some((kind.to_owned(), cells.split(" | ").map(step).collect::<Option<_>>()?))
         };
-        let section = |text| -> Played {
+        let section = |text| -> Results {
             lines(text)
                 .map(|text| line(text).unwrap_or_else(|| panic!("not outcomes: {text}")))
                 .collect()

@@ -15,12 +15,12 @@ use std::process::Command;
 use oncegate_test_support::{Gateway, StoreKind};
 use tempfile::TempDir;
 
+use crate::attempts::{self, Results};
 use crate::dump::{self, Dump};
 use crate::expected::{Expected, Verdict, describe};
 use crate::files::{copy, read, run, write};
 use crate::kinds::{Catalogue, Kind};
 use crate::live::stop;
-use crate::play::{self, Played};
 use crate::postgres_dump;
 use crate::release::Release;
 use crate::setup::{Setup, Site, write_policy};
@@ -105,10 +105,13 @@ impl Fixtures {
             None => self.dump(setup).restore(&mut dump::connect(&site.store)),
         }
         let gateway = site.today(setup.new).await.expect("today's program starts on the store");
-        let (kinds, mut played) = (setup.select(self.kinds.clone()), Played::new());
-        play::each(&kinds, &mut played, |kind| play::look_ups(&site.service, kind, &gateway)).await;
+        let (kinds, mut results) = (setup.select(self.kinds.clone()), Results::new());
+        attempts::each(&kinds, &mut results, |kind| {
+            attempts::look_ups(&site.service, kind, &gateway)
+        })
+        .await;
         let (mut kept, mut broken) = (0, Vec::new());
-        for (kind, outcomes) in &played {
+        for (kind, outcomes) in &results {
             match self.owed.judge(setup.old, kind, outcomes) {
                 Verdict::Unprotected => {}
                 Verdict::Kept | Verdict::Corrected => kept += 1,
@@ -159,7 +162,7 @@ async fn fill(site: &Site, gateway: &Gateway, kinds: &[Kind]) -> Dump {
     let mut redis = (site.setup.store == StoreKind::Redis).then(|| dump::connect(&site.store));
     let mut dump = Dump::default();
     for kind in kinds {
-        play::first(&site.service, kind, gateway).await;
+        attempts::first(&site.service, kind, gateway).await;
         if let Some(redis) = &mut redis {
             dump.take_records(redis, &kind.name);
         }

@@ -1,15 +1,15 @@
 //! Upgrade and rollback tests: each version must find the records that the other has written.
 //!
-//! Every [kind](kinds) of request is first [played](play) against a release alone. Those outcomes are
+//! Every [kind](kinds) of request is first [sent](attempts) against a release alone. Those outcomes are
 //! [expected](expected) when the current program serves some of the attempts. [`live`] tests this with the programs
 //! of the releases, and [`fixtures`] with stores that they have written. [`shipped`] tries the recipes and examples.
 //! `docs/internals/upgrade-tests.md` has the commands.
 
+pub mod attempts;
 pub mod expected;
 pub mod fixtures;
 pub mod kinds;
 pub mod live;
-pub mod play;
 pub mod receipts;
 pub mod release;
 pub mod shipped;

@@ -6,10 +6,10 @@ use std::path::Path;
 use oncegate_test_support::gateway::Refusal;
 use oncegate_test_support::{Gateway, StoreKind};
 
+use crate::attempts::{self, Results};
 use crate::expected::{Expected, Verdict, describe};
 use crate::files::{lines, read, write};
 use crate::kinds::Catalogue;
-use crate::play::{self, Played};
 use crate::release::Release;
 use crate::setup::{SETUPS, Setup, Site, write_policy};
 
@@ -44,7 +44,7 @@ pub struct Score {
     pub broken: usize,
 }
 
-/// Plays one release, prints what is broken, and adds to the score. With `restate`, what differs in the
+/// Tests one release, prints what is broken, and adds to the score. With `restate`, what differs in the
 /// ways that the release does not promise is written to its `differences.txt`.
 pub async fn run(release: &Release, catalogue: &Catalogue, restate: bool, score: &mut Score) {
     let policy = tempfile::tempdir().expect("a temporary directory can be made");
@@ -56,9 +56,9 @@ pub async fn run(release: &Release, catalogue: &Catalogue, restate: bool, score:
     };
     let mut found = Differences::new();
     for setup in SETUPS.into_iter().filter(|setup| setup.fits(release)) {
-        for (way, played) in ways(release, setup, catalogue, policy.path()).await {
+        for (way, results) in ways(release, setup, catalogue, policy.path()).await {
             let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-            for (kind, difference) in differences(&owed, setup, played) {
+            for (kind, difference) in differences(&owed, setup, results) {
                 let place = (way.to_owned(), setup.name.to_owned(), kind.clone());
                 let may_differ = way != UPGRADE && !release.both_ways;
                 let expected = stated.get(&place).filter(|_| may_differ);
@@ -95,16 +95,16 @@ pub async fn run(release: &Release, catalogue: &Catalogue, restate: bool, score:
 fn differences(
     owed: &Expected,
     setup: Setup,
-    played: Result<Played, Refusal>,
+    results: Result<Results, Refusal>,
 ) -> Vec<(String, Result<String, Verdict>)> {
-    let played = match played {
-        Ok(played) => played,
+    let results = match results {
+        Ok(results) => results,
         Err(Refusal { code, log }) => {
             eprintln!("{}", log.lines().last().unwrap_or_default());
             return vec![(START.to_owned(), Ok(format!("exit code {}", code.unwrap_or(-1))))];
         }
     };
-    let judged = played.into_iter().map(|(kind, outcomes)| {
+    let judged = results.into_iter().map(|(kind, outcomes)| {
         let difference = match owed.judge(setup.old, &kind, &outcomes) {
             Verdict::Differs(differences) => Ok(describe(&differences)),
             verdict @ (Verdict::Unprotected | Verdict::Kept | Verdict::Corrected) => Err(verdict),
@@ -114,27 +114,27 @@ fn differences(
     judged.collect()
 }
 
-/// Plays every way that a setup has. A change of the rules is played as an upgrade only.
+/// Tests every way that a setup has. A change of the rules is tested as an upgrade only.
 async fn ways(
     release: &Release,
     setup: Setup,
     catalogue: &Catalogue,
     policy: &Path,
-) -> Vec<(&'static str, Result<Played, Refusal>)> {
+) -> Vec<(&'static str, Result<Results, Refusal>)> {
     let site = Site::new(setup, policy).await;
     let service = &site.service;
     let kinds = |way| setup.select(catalogue.kinds(way));
 
-    let (upgraded, mut played) = (kinds(UPGRADE), Played::new());
+    let (upgraded, mut results) = (kinds(UPGRADE), Results::new());
     let old = site.release(release).start().await;
-    play::each(&upgraded, &mut played, |kind| play::first(service, kind, &old)).await;
+    attempts::each(&upgraded, &mut results, |kind| attempts::first(service, kind, &old)).await;
     stop(old).await;
     let new = match site.today(setup.new).await {
         Ok(new) => new,
         Err(refusal) => return vec![(UPGRADE, Err(refusal))],
     };
-    play::each(&upgraded, &mut played, |kind| play::retries(service, kind, &new)).await;
-    let mut ways = vec![(UPGRADE, Ok(played))];
+    attempts::each(&upgraded, &mut results, |kind| attempts::retries(service, kind, &new)).await;
+    let mut ways = vec![(UPGRADE, Ok(results))];
     if setup.old != setup.new {
         return ways;
     }
@@ -142,21 +142,25 @@ async fn ways(
     if setup.store != StoreKind::Embedded {
         let old = site.release(release).start().await;
         for (way, one, two) in [(OLD_FIRST, &old, &new), (NEW_FIRST, &new, &old)] {
-            let mut played = Played::new();
-            play::each(&kinds(way), &mut played, |kind| play::whole(service, kind, one, two)).await;
-            ways.push((way, Ok(played)));
+            let mut results = Results::new();
+            attempts::each(&kinds(way), &mut results, |kind| {
+                attempts::whole(service, kind, one, two)
+            })
+            .await;
+            ways.push((way, Ok(results)));
         }
         stop(old).await;
     }
 
-    let (rolled_back, mut played) = (kinds(ROLLBACK), Played::new());
-    play::each(&rolled_back, &mut played, |kind| play::first(service, kind, &new)).await;
+    let (rolled_back, mut results) = (kinds(ROLLBACK), Results::new());
+    attempts::each(&rolled_back, &mut results, |kind| attempts::first(service, kind, &new)).await;
     stop(new).await;
     let old = site.release(release).try_start().await;
     if let Ok(old) = &old {
-        play::each(&rolled_back, &mut played, |kind| play::retries(service, kind, old)).await;
+        attempts::each(&rolled_back, &mut results, |kind| attempts::retries(service, kind, old))
+            .await;
     }
-    ways.push((ROLLBACK, old.map(|_| played)));
+    ways.push((ROLLBACK, old.map(|_| results)));
     ways
 }
 

@@ -9,7 +9,7 @@ use oncegate_upgrades::release::Release;
 use oncegate_upgrades::{fixtures, receipts, shipped, streams};
 
 const USAGE: &str = "usage: upgrades test TEXT [VERSION…] | differences | stores VERSION
-`test` plays the kinds whose names contain TEXT, which may be empty";
+`test` tests the kinds whose names contain TEXT, which may be empty";
 
 #[tokio::main]
 async fn main() -> ExitCode {
@@ -23,11 +23,11 @@ async fn main() -> ExitCode {
 
 async fn run(arguments: &[&str]) -> Result<ExitCode, String> {
     match arguments {
-        ["test", only, versions @ ..] => Ok(play(&built(versions)?, only, false).await),
+        ["test", only, versions @ ..] => Ok(test(&built(versions)?, only, false).await),
         ["differences"] => {
             let mut releases = built(&[])?;
             releases.retain(|release| !release.both_ways);
-            Ok(play(&releases, "", true).await)
+            Ok(test(&releases, "", true).await)
         }
         ["stores", version] => {
             for release in built(&[version])? {
@@ -60,7 +60,7 @@ fn built(versions: &[&str]) -> Result<Vec<Release>, String> {
     }
 }
 
-async fn play(releases: &[Release], only: &str, restate: bool) -> ExitCode {
+async fn test(releases: &[Release], only: &str, restate: bool) -> ExitCode {
     let (catalogue, mut score) = (Catalogue::read(only), Score::default());
     for release in releases {
         if !catalogue.is_empty() {

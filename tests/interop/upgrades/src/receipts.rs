@@ -12,7 +12,7 @@ use crate::setup::{START_TIMEOUT, with_release};
 /// The programs that serve one after the other.
 const TURNS: [&str; 4] = ["old", "new", "old", "new"];
 
-/// Plays each run of turns: all but the last leave the request in doubt. Prints what is broken.
+/// Tests each run of turns: all but the last leave the request in doubt. Prints what is broken.
 pub async fn run(release: &Release, score: &mut Score) {
     if release.is_before("0.4.0") {
         return;

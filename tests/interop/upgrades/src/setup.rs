@@ -1,4 +1,4 @@
-//! The stores and settings that kinds are played with, and how a gateway starts on them.
+//! The stores and settings that kinds are tested with, and how a gateway starts on them.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

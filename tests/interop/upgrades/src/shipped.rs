@@ -36,7 +36,7 @@ impl Way {
     }
 }
 
-/// Plays the next release, and today's program, after this release. Prints what is broken. `only` selects by
+/// Tests the next release, and today's program, after this release. Prints what is broken. `only` selects by
 /// part of a name such as `shipped init-force json`.
 pub async fn run(release: &Release, only: &str, score: &mut Score) {
     let stated: Vec<String> = lines(&read(&here(CHANGES))).flat_map(expand).collect();
@@ -53,7 +53,7 @@ pub async fn run(release: &Release, only: &str, score: &mut Score) {
             for name in &names {
                 let prefix = format!("{place} {name}: ");
                 let expected = stated.iter().find_map(|line| line.strip_prefix(&prefix));
-                match (play(&old, &new, way, name).await, expected) {
+                match (upgrade(&old, &new, way, name).await, expected) {
                     (Ok(()), None) => score.kept += 1,
                     (Err(is), Some(expected)) if is == expected => score.stated += 1,
                     (is, expected) => {
@@ -72,7 +72,7 @@ pub async fn run(release: &Release, only: &str, score: &mut Score) {
 
 /// Sends requests to the old version, and retries them at the new one. An error says what happened instead
 /// of a replay.
-async fn play(old: &Version, new: &Version, way: Way, name: &str) -> Result<(), String> {
+async fn upgrade(old: &Version, new: &Version, way: Way, name: &str) -> Result<(), String> {
     let scratch = tempfile::tempdir().expect("a temporary directory can be made");
     let (home, application) = (scratch.path(), Application::start().await);
     let requests = application.requests(name);

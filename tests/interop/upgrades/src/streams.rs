@@ -12,7 +12,7 @@ use crate::setup::{Setup, Site, write_policy};
 /// Values of `X-Reply`: what the upstream answers.
 const REPLIES: [&str; 3] = ["events", "events-and-trailers", "trailers"];
 
-/// Plays an upgrade and, if the release promises one, a rollback. Prints what is broken.
+/// Tests an upgrade and, if the release promises one, a rollback. Prints what is broken.
 pub async fn run(release: &Release, catalogue: &Catalogue, score: &mut Score) {
     let policy = tempfile::tempdir().expect("a temporary directory can be made");
     write_policy(catalogue, policy.path());

@@ -4,53 +4,43 @@
 use std::io;
 use std::net::SocketAddr;
 
+use oncegate_test_support::nginx;
 use oncegate_test_support::program::{Program, Running};
 
 use super::origin::OriginRequest;
 
 const SERVERS: [Program; 4] = [
     Program {
-        name: "nginx",
-        command: "nginx",
-        arguments: &["-p", "{dir}", "-e", "{dir}/errors", "-c", "{dir}/configuration"],
-        files: &[(
-            "configuration",
-            r#"
-daemon off;
-master_process off;
-pid {dir}/pid;
-events {}
-http {
-    log_format asked "$request_method $request_uri";
-    access_log {dir}/printed asked;
-    client_body_temp_path {dir}/bodies;
-    proxy_temp_path {dir}/proxy;
-    fastcgi_temp_path {dir}/fastcgi;
-    uwsgi_temp_path {dir}/uwsgi;
-    scgi_temp_path {dir}/scgi;
-    large_client_header_buffers 8 64k;
-    keepalive_requests 100000;
-    # It reads a body whole only to pass it on, so it passes it on to itself.
-    server {
-        listen 127.0.0.1:{port};
-        client_max_body_size 0;
-        location / {
-            proxy_pass http://unix:{dir}/inner;
-        }
+        files: &[
+            nginx::MAIN,
+            (
+                "http.conf",
+                r#"
+log_format asked "$request_method $request_uri";
+access_log {dir}/printed asked;
+large_client_header_buffers 8 64k;
+keepalive_requests 100000;
+# It reads a body whole only to pass it on, so it passes it on to itself.
+server {
+    listen 127.0.0.1:{port};
+    client_max_body_size 0;
+    location / {
+        proxy_pass http://unix:{dir}/inner;
     }
-    server {
-        listen unix:{dir}/inner;
-        access_log off;
-        client_max_body_size 0;
-        location / {
-            add_header X-Saw "$request_method $request_uri" always;
-            return 200 "";
-        }
+}
+server {
+    listen unix:{dir}/inner;
+    access_log off;
+    client_max_body_size 0;
+    location / {
+        add_header X-Saw "$request_method $request_uri" always;
+        return 200 "";
     }
 }
 "#,
-        )],
-        version: &[],
+            ),
+        ],
+        ..nginx::NGINX
     },
     Program {
         name: "Apache",

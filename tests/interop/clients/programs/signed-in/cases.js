@@ -14,7 +14,7 @@ import { startVendor, VENDORS } from "./vendors.js";
 
 const cases = [];
 /** `expected` is the number of orders that the shop must execute. */
-const test = (name, expected, play) => cases.push({ name, expected, play });
+const test = (name, expected, run) => cases.push({ name, expected, run });
 const read = (path) => readFileSync(new URL(path, import.meta.url), "utf8");
 const jwt = (issuer, audience = AUDIENCE) => `--caller jwt --issuer ${issuer} --audience ${audience}`;
 
@@ -174,8 +174,8 @@ const browser = await chromium.launch({ executablePath, args: ["--host-resolver-
 console.info = console.error;
 console.warn = (text) => /in-memory adapter/.test(text) || console.error(text);
 console.log(`oidc-provider ${JSON.parse(read("package.json")).dependencies["oidc-provider"]}, Chromium ${browser.version()}`);
-for (const { name, expected, play } of cases.filter(({ name }) => name.includes(process.argv[2] ?? ""))) {
-  const error = await play().then(() => null, (thrown) => thrown.stack);
+for (const { name, expected, run } of cases.filter(({ name }) => name.includes(process.argv[2] ?? ""))) {
+  const error = await run().then(() => null, (thrown) => thrown.stack);
   await endAll();
   console.log(JSON.stringify({ name, expected, executed: orders.splice(0).length, error }));
 }

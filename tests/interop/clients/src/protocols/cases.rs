@@ -19,7 +19,7 @@ const HEDGED_ATTEMPTS: u64 = 3;
 const EITHER: &[&str] = &["fresh", "replayed"];
 
 impl Trial<'_> {
-    pub(super) async fn play(&self) -> Score {
+    pub(super) async fn run(&self) -> Score {
         let (first, other) = (&self.deployment.first().url(), &self.deployment.other().url());
         match self.case {
             Case::First => self.score(1, self.first(first).await),
@@ -36,7 +36,7 @@ impl Trial<'_> {
                 self.score(0, is_refused(&self.call(first).await, "UNIMPLEMENTED", "stream").await)
             }
             Case::ClientStream | Case::Unguarded => self.score(2, self.passes(first, other).await),
-            Case::Killed => Score::failed("`kill.rs` plays this case"),
+            Case::Killed => Score::failed("`kill.rs` runs this case"),
         }
     }
 

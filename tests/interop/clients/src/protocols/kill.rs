@@ -7,19 +7,19 @@ use futures::future::join_all;
 use oncegate_test_support::StoreKind;
 use oncegate_test_support::run::to_its_end;
 use oncegate_test_support::score::Score;
+use oncegate_test_support::suite::Runner;
 
 use super::balancer::Balancer;
 use super::deployment::Deployment;
 use super::library::Attempt;
 use super::trial::{Checked, Trial, is_refused};
-use crate::total::Total;
 
 /// How soon the kill is noticed. The other cases have the default, which no busy machine outlasts.
 const LEASE: &str = r#"lease = "5s""#;
 
 const UNKNOWN: &str = "earlier request with this key is unknown";
 
-pub(super) async fn play(deployment: &Deployment, trials: Vec<&Trial<'_>>, total: &Total) {
+pub(super) async fn run(deployment: &Deployment, trials: Vec<&Trial<'_>>, runner: &Runner) {
     deployment.set(LEASE).await;
     let balancer = Balancer::before(deployment.first().address()).await;
     let mut begun = Vec::new();
@@ -34,7 +34,7 @@ pub(super) async fn play(deployment: &Deployment, trials: Vec<&Trial<'_>>, total
         .await;
         match score.passed() {
             true => begun.push((trial, attempts.into_inner())),
-            false => trial.report(&score, total),
+            false => trial.report(&score, runner),
         }
     }
     balancer.point_to(None);
@@ -48,7 +48,7 @@ pub(super) async fn play(deployment: &Deployment, trials: Vec<&Trial<'_>>, total
         if score.passed() {
             score = to_its_end(async { trial.score(1, trial.gives_up(&balancer.url).await) }).await;
         }
-        trial.report(&score, total);
+        trial.report(&score, runner);
     }
 }
 

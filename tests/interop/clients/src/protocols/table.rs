@@ -92,7 +92,7 @@ pub(crate) struct Library {
     pub(crate) is_quick: bool,
     pub(super) protocol: &'static Protocol,
     pub(super) command: &'static [&'static str],
-    /// The variants or revisions of the protocol. Every case is played in each.
+    /// The variants or revisions of the protocol. Every case is run in each.
     pub(super) modes: &'static [&'static str],
     /// Whether it retries by itself, as long as no answer has begun.
     pub(super) retries: bool,
@@ -182,12 +182,12 @@ const MCP_WITH_SESSIONS: &str = "2025-11-25";
 const MCP_REVISIONS: &[&str] = &[MCP_WITH_SESSIONS, "2026-07-28"];
 
 const DESCRIPTORS: &str = "{installed}/shop.binpb";
-const GRPCIO: &str = "{programs}/python/grpc_peer.py";
+const GRPCIO: &str = "{common}/grpc_peer.py";
 const GRPC_GO: &str = "{installed}/grpc-go";
 const GRPC_JS: &str = "{programs}/node/grpc.js";
 const CONNECT_JS: &str = "{programs}/node/connect.js";
-const MODELS_CLIENT: &str = "{programs}/python/models_client.py";
-const MCP_PYTHON: &str = "{programs}/python/mcp_peer.py";
+const MODELS_CLIENT: &str = "{common}/models_client.py";
+const MCP_PYTHON: &str = "{common}/mcp_client.py";
 const MCP_JS: &str = "{programs}/node/mcp.js";
 const SOAP_PYTHON: &str = "{programs}/python/soap_peer.py";
 
@@ -208,7 +208,7 @@ pub(crate) static LIBRARIES: [Library; 10] = [
         shows_outcome: false,
         ..library("ollama", &MODELS, &[PYTHON, MODELS_CLIENT, "ollama"])
     },
-    mcp("mcp-python", &[PYTHON, MCP_PYTHON, "client"]),
+    mcp("mcp-python", &[PYTHON, MCP_PYTHON]),
     mcp("mcp-typescript", &["node", MCP_JS, "client"]),
     Library {
         modes: &["soap-1.1", "soap-1.2"],
@@ -218,12 +218,12 @@ pub(crate) static LIBRARIES: [Library; 10] = [
 
 /// The longest runs come first.
 pub(super) static SERVERS: [Server; 8] = [
-    server("mcp-python", &MCP, &[PYTHON, MCP_PYTHON, "server"]),
+    server("mcp-python", &MCP, &[PYTHON, "{common}/mcp_server.py"]),
     server("mcp-typescript", &MCP, &["node", MCP_JS, "server"]),
     server("grpcio", &GRPC, &[PYTHON, GRPCIO, "server"]),
     server("grpc-js", &GRPC, &["node", GRPC_JS, "server"]),
     Server { is_quick: false, ..server("grpc-go", &GRPC, &[GRPC_GO, "server", DESCRIPTORS]) },
-    server("models", &MODELS, &[PYTHON, "{programs}/python/models_server.py"]),
+    server("models", &MODELS, &[PYTHON, "{common}/models_server.py"]),
     server("connect", &CONNECT, &["node", CONNECT_JS, "server", DESCRIPTORS]),
     server("soap", &SOAP, &[PYTHON, SOAP_PYTHON, "server"]),
 ];

@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use oncegate_test_support::score::Score;
+use oncegate_test_support::suite::Runner;
 use oncegate_test_support::wait::until;
 use serde_json::{Value, json};
 
@@ -11,7 +12,6 @@ use super::deployment::Deployment;
 use super::library::{Attempt, Caller, End, Seen};
 use super::server::{Service, piece};
 use super::table::{Case, KeyIn, Method, USUAL_CASES, is_possible};
-use crate::total::Total;
 
 /// The first thing that was wrong, if any.
 pub(super) type Checked<T = ()> = Result<T, String>;
@@ -63,11 +63,11 @@ impl<'a> Trial<'a> {
         trials
     }
 
-    pub(super) fn report(&self, score: &Score, total: &Total) {
+    pub(super) fn report(&self, score: &Score, runner: &Runner) {
         let Self { case, method, key_in, mode, .. } = self;
         let (server, store) = (self.service.server.name, self.deployment.kind);
         let name = format!("{mode} to {server}, {store:?}, {method:?}, key: {key_in:?}, {case:?}");
-        total.add(self.caller.library.name, name.trim_start(), score);
+        runner.add(self.caller.library.name, name.trim_start(), score);
         if !score.passed() {
             self.deployment.save_logs();
         }

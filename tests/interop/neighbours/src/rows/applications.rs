@@ -3,34 +3,34 @@
 use oncegate_test_support::program::Program;
 
 use crate::application::Application;
-use crate::row::{Play, Row};
+use crate::row::{Case, Row};
 
 pub(super) const ROWS: [Row; 4] = [
     Row {
         id: "E40",
         situation: "Gitea's API, git and npm: keys, slashes in names, large pushes and packages",
-        plays: &[Play::full(&[GITEA.server, &GIT_AND_NPM], |_| {
+        cases: &[Case::full(&[GITEA.server, &GIT_AND_NPM], |_| {
             Box::pin(GITEA.compare(&GIT_AND_NPM))
         })],
     },
     Row {
         id: "E41",
         situation: "Gitea's pages in a browser: double clicks, and forms that scripts send",
-        plays: &[Play::full(&[GITEA.server, &GITEA_PAGES], |_| {
+        cases: &[Case::full(&[GITEA.server, &GITEA_PAGES], |_| {
             Box::pin(GITEA.compare(&GITEA_PAGES))
         })],
     },
     Row {
         id: "E42",
         situation: "Django's admin in a browser: double clicks to sign in, to save and to upload",
-        plays: &[Play::full(&[DJANGO.server, &DJANGO_ADMIN], |_| {
+        cases: &[Case::full(&[DJANGO.server, &DJANGO_ADMIN], |_| {
             Box::pin(DJANGO.compare(&DJANGO_ADMIN))
         })],
     },
     Row {
         id: "E43",
         situation: "Kinto: the functional tests of its client, batches, and If-Match after a 412",
-        plays: &[Play::full(&[KINTO.server, &KINTO_CLIENT], |_| {
+        cases: &[Case::full(&[KINTO.server, &KINTO_CLIENT], |_| {
             Box::pin(KINTO.compare(&KINTO_CLIENT))
         })],
     },

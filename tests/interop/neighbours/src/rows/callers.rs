@@ -13,56 +13,56 @@ use tokio::process::Command;
 use crate::curl::{Curl, succeeded};
 use crate::guard::{Guard, PAYMENTS, base, base_with};
 use crate::programs::{APOLLO, CURL, GZIP, NGINX_PROXY, UVICORN};
-use crate::row::{Play, Row};
+use crate::row::{Case, Row};
 
 pub(super) const ROWS: [Row; 9] = [
     Row {
         id: "E08",
         situation: "credentials that are signed anew for each attempt are the scope",
-        plays: &[Play::quick(&[&CURL], |_| Box::pin(signed_anew()))],
+        cases: &[Case::quick(&[&CURL], |_| Box::pin(signed_anew()))],
     },
     Row {
         id: "E09",
         situation: "a mutation sent by its hash is executed and fails, and the client sends its text",
-        plays: &[Play::full(&[&APOLLO], |_| Box::pin(hash_then_text()))],
+        cases: &[Case::full(&[&APOLLO], |_| Box::pin(hash_then_text()))],
     },
     Row {
         id: "E11",
         situation: "another spelling of a guarded path is not guarded",
-        plays: &[Play::quick(&[&CURL], |_| Box::pin(another_spelling()))],
+        cases: &[Case::quick(&[&CURL], |_| Box::pin(another_spelling()))],
     },
     Row {
         id: "E25",
         situation: "the service sends the client to another address for the same request",
-        plays: &[
-            Play::full(&[&UVICORN, &CURL], |_| Box::pin(final_slash())),
-            Play::quick(&[&NGINX_PROXY, &CURL], |_| Box::pin(to_https())),
+        cases: &[
+            Case::full(&[&UVICORN, &CURL], |_| Box::pin(final_slash())),
+            Case::quick(&[&NGINX_PROXY, &CURL], |_| Box::pin(to_https())),
         ],
     },
     Row {
         id: "E26",
         situation: "a client signs in for its connection, as with NTLM, and a stranger comes next",
-        plays: &[Play::quick(&[&CURL], |_| Box::pin(signed_in_connection()))],
+        cases: &[Case::quick(&[&CURL], |_| Box::pin(signed_in_connection()))],
     },
     Row {
         id: "E27",
         situation: "a GraphQL client reads by the hash of a persisted query",
-        plays: &[Play::quick(&[&CURL], |_| Box::pin(persisted_read()))],
+        cases: &[Case::quick(&[&CURL], |_| Box::pin(persisted_read()))],
     },
     Row {
         id: "E28",
         situation: "a retry differs in a member that the derived key ignores",
-        plays: &[Play::quick(&[&CURL], |_| Box::pin(ignored_member()))],
+        cases: &[Case::quick(&[&CURL], |_| Box::pin(ignored_member()))],
     },
     Row {
         id: "E30",
         situation: "the service answers with unusual header lines",
-        plays: &[Play::quick(&[&CURL], |_| Box::pin(unusual_headers()))],
+        cases: &[Case::quick(&[&CURL], |_| Box::pin(unusual_headers()))],
     },
     Row {
         id: "E31",
         situation: "the body is compressed anew for each attempt",
-        plays: &[Play::quick(&[&GZIP, &CURL], |_| Box::pin(compressed_anew()))],
+        cases: &[Case::quick(&[&GZIP, &CURL], |_| Box::pin(compressed_anew()))],
     },
 ];
 

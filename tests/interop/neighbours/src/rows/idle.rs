@@ -13,20 +13,20 @@ use oncegate_test_support::{Connection, Request};
 use crate::curl::succeeded;
 use crate::guard::{Guard, PAYMENTS, base_with};
 use crate::programs::{APACHE, GUNICORN, NGINX, NODE, UVICORN};
-use crate::row::{Play, Row};
+use crate::row::{Case, Row};
 
 pub(super) const ROWS: [Row; 1] = [Row {
     id: "E24",
     situation: "the service closes an idle connection just as a payment comes",
-    plays: &[
-        Play::quick(&[&NODE], |programs| Box::pin(closes(programs[0], ""))),
+    cases: &[
+        Case::quick(&[&NODE], |programs| Box::pin(closes(programs[0], ""))),
         // Its idle timeout is two seconds, and it does not announce that.
-        Play::full(&[&GUNICORN], |programs| {
+        Case::full(&[&GUNICORN], |programs| {
             Box::pin(closes(programs[0], "keepalive_timeout = \"1s\""))
         }),
-        Play::full(&[&UVICORN], |programs| Box::pin(closes(programs[0], ""))),
-        Play::quick(&[&APACHE], |programs| Box::pin(closes(programs[0], ""))),
-        Play::quick(&[&NGINX], |programs| Box::pin(closes(programs[0], ""))),
+        Case::full(&[&UVICORN], |programs| Box::pin(closes(programs[0], ""))),
+        Case::quick(&[&APACHE], |programs| Box::pin(closes(programs[0], ""))),
+        Case::quick(&[&NGINX], |programs| Box::pin(closes(programs[0], ""))),
     ],
 }];
 

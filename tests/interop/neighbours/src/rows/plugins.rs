@@ -9,28 +9,28 @@ use oncegate_test_support::{Policy, Route, Upstream, guests};
 use crate::curl::{Answers, Curl, succeeded};
 use crate::guard::{Guard, PAYMENTS};
 use crate::programs::{CURL, TYPESCRIPT};
-use crate::row::{Play, Row};
+use crate::row::{Case, Row};
 
 pub(super) const ROWS: [Row; 4] = [
     Row {
         id: "E70",
         situation: "after a reload one client sends keys that are none, which a plugin takes as they are",
-        plays: &[Play::quick(&[&CURL], |_| Box::pin(strange_keys()))],
+        cases: &[Case::quick(&[&CURL], |_| Box::pin(strange_keys()))],
     },
     Row {
         id: "E71",
         situation: "new policies fail, and the ones before file requests in another way",
-        plays: &[Play::quick(&[&CURL], |_| Box::pin(way_back()))],
+        cases: &[Case::quick(&[&CURL], |_| Box::pin(way_back()))],
     },
     Row {
         id: "E72",
         situation: "a client sends the derived key of somebody else's order",
-        plays: &[Play::quick(&[&CURL], |_| Box::pin(derived_key()))],
+        cases: &[Case::quick(&[&CURL], |_| Box::pin(derived_key()))],
     },
     Row {
         id: "E73",
         situation: "a plugin in TypeScript reads the numbers of two carts that differ by one",
-        plays: &[Play::full(&[&TYPESCRIPT], |programs| Box::pin(large_numbers(programs[0])))],
+        cases: &[Case::full(&[&TYPESCRIPT], |programs| Box::pin(large_numbers(programs[0])))],
     },
 ];
 

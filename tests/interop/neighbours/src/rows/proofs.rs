@@ -9,27 +9,27 @@ use oncegate_test_support::{Reply, Request, Upstream};
 use crate::curl::{Answers, Curl, succeeded};
 use crate::guard::{Guard, PAYMENTS, base, base_with};
 use crate::programs::{ENVOY_RETRYING, GO_SERVICE, GVISOR, HAPROXY_HTTP2};
-use crate::row::{Play, Row};
+use crate::row::{Case, Row};
 
 pub(super) const ROWS: [Row; 4] = [
     Row {
         id: "E34",
         situation: "the gateway runs in a sandbox whose kernel counts no acknowledged bytes",
-        plays: &[Play::full(&[&GVISOR, &GO_SERVICE], |programs| {
+        cases: &[Case::full(&[&GVISOR, &GO_SERVICE], |programs| {
             Box::pin(async { sandboxed(programs[0], programs[1]) })
         })],
     },
     Row {
         id: "E35",
         situation: "the service executes and dies, and the proxy refuses the HTTP/2 stream",
-        plays: &[Play::quick(&[&HAPROXY_HTTP2], |programs| Box::pin(refused(programs[0])))],
+        cases: &[Case::quick(&[&HAPROXY_HTTP2], |programs| Box::pin(refused(programs[0])))],
     },
     Row {
         id: "E36",
         situation: "a timeout in the service answers 503 while the work goes on",
-        plays: &[
-            Play::full(&[&GO_SERVICE], |programs| Box::pin(timed_out(programs[0], "", 1))),
-            Play::full(&[&GO_SERVICE], |programs| {
+        cases: &[
+            Case::full(&[&GO_SERVICE], |programs| Box::pin(timed_out(programs[0], "", 1))),
+            Case::full(&[&GO_SERVICE], |programs| {
                 Box::pin(timed_out(programs[0], "a page of our own", 2))
             }),
         ],
@@ -37,7 +37,7 @@ pub(super) const ROWS: [Row; 4] = [
     Row {
         id: "E37",
         situation: "the proxy sends the request, retries, and then says that it reached nobody",
-        plays: &[Play::full(&[&ENVOY_RETRYING], |programs| Box::pin(retried(programs[0])))],
+        cases: &[Case::full(&[&ENVOY_RETRYING], |programs| Box::pin(retried(programs[0])))],
     },
 ];
 

@@ -9,41 +9,41 @@ use oncegate_test_support::{Policy, Reply, Route, Upstream};
 use crate::curl::{Curl, succeeded};
 use crate::guard::{Guard, HOST, PAYMENTS, base, base_with};
 use crate::programs::{APACHE_PROXY, ENVOY, GO_PROXY, HAPROXY, NGINX_PROXY};
-use crate::row::{Play, Row};
+use crate::row::{Case, Row};
 
 pub(super) const ROWS: [Row; 4] = [
     Row {
         id: "E01",
         situation: "the service executes, its connection breaks, and the proxy answers 503",
-        plays: &[
-            Play::full(&[&ENVOY], |programs| Box::pin(broke_off(programs[0], false))),
-            Play::full(&[&ENVOY], |programs| Box::pin(broke_off(programs[0], true))),
+        cases: &[
+            Case::full(&[&ENVOY], |programs| Box::pin(broke_off(programs[0], false))),
+            Case::full(&[&ENVOY], |programs| Box::pin(broke_off(programs[0], true))),
         ],
     },
     Row {
         id: "E02",
         situation: "a probe asks a service that the proxy knows by its host name",
-        plays: &[
-            Play::quick(&[&NGINX_PROXY], |programs| Box::pin(probed_by_name(programs[0]))),
-            Play::full(&[&ENVOY], |programs| Box::pin(probed_by_name(programs[0]))),
+        cases: &[
+            Case::quick(&[&NGINX_PROXY], |programs| Box::pin(probed_by_name(programs[0]))),
+            Case::full(&[&ENVOY], |programs| Box::pin(probed_by_name(programs[0]))),
         ],
     },
     Row {
         id: "E07",
         situation: "the proxy sends a request again because it carries an Idempotency-Key",
-        plays: &[
-            Play::full(&[&GO_PROXY], |programs| Box::pin(sent_again(programs[0], Key::Derived))),
-            Play::full(&[&GO_PROXY], |programs| Box::pin(sent_again(programs[0], Key::Withheld))),
+        cases: &[
+            Case::full(&[&GO_PROXY], |programs| Box::pin(sent_again(programs[0], Key::Derived))),
+            Case::full(&[&GO_PROXY], |programs| Box::pin(sent_again(programs[0], Key::Withheld))),
         ],
     },
     Row {
         id: "E32",
         situation: "the service is down, its proxy says so, and it comes back",
-        plays: &[
-            Play::quick(&[&NGINX_PROXY], |programs| Box::pin(comes_back_probed(programs[0]))),
-            Play::quick(&[&APACHE_PROXY], |programs| Box::pin(comes_back_probed(programs[0]))),
-            Play::quick(&[&HAPROXY], |programs| Box::pin(comes_back(programs[0]))),
-            Play::full(&[&ENVOY], |programs| Box::pin(comes_back(programs[0]))),
+        cases: &[
+            Case::quick(&[&NGINX_PROXY], |programs| Box::pin(comes_back_probed(programs[0]))),
+            Case::quick(&[&APACHE_PROXY], |programs| Box::pin(comes_back_probed(programs[0]))),
+            Case::quick(&[&HAPROXY], |programs| Box::pin(comes_back(programs[0]))),
+            Case::full(&[&ENVOY], |programs| Box::pin(comes_back(programs[0]))),
         ],
     },
 ];

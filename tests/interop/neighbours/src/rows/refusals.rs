@@ -9,15 +9,15 @@ use oncegate_test_support::score::Score;
 use crate::curl::{Answers, Curl};
 use crate::guard::{Guard, PAYMENTS, base_with};
 use crate::programs::{GUNICORN, HAPROXY, JETTY};
-use crate::row::{Play, Row};
+use crate::row::{Case, Row};
 
 pub(super) const ROWS: [Row; 1] = [Row {
     id: "E33",
     situation: "the service refuses an upload of 5 MB by its head and closes",
-    plays: &[
-        Play::quick(&[&HAPROXY], |programs| Box::pin(refuses(programs[0]))),
-        Play::full(&[&GUNICORN], |programs| Box::pin(refuses(programs[0]))),
-        Play::full(&[&JETTY], |programs| Box::pin(refuses(programs[0]))),
+    cases: &[
+        Case::quick(&[&HAPROXY], |programs| Box::pin(refuses(programs[0]))),
+        Case::full(&[&GUNICORN], |programs| Box::pin(refuses(programs[0]))),
+        Case::full(&[&JETTY], |programs| Box::pin(refuses(programs[0]))),
     ],
 }];
 

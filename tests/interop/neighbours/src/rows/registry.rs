@@ -19,12 +19,12 @@ use oncegate_test_support::{
 use serde_json::json;
 
 use crate::guard::PAYMENTS;
-use crate::row::{Play, Row};
+use crate::row::{Case, Row};
 
 pub(super) const ROWS: [Row; 1] = [Row {
     id: "E74",
     situation: "a Python plugin is pushed, deployed and replaced; the registry stops; the gateway restarts",
-    plays: &[Play::full(&[&REGISTRY, &ORAS, &COMPONENTIZE_PY], |_| Box::pin(through_a_registry()))],
+    cases: &[Case::full(&[&REGISTRY, &ORAS, &COMPONENTIZE_PY], |_| Box::pin(through_a_registry()))],
 }];
 
 const USER: &str = "deploy";

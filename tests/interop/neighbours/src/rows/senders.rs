@@ -9,28 +9,28 @@ use oncegate_test_support::{Reply, Upstream};
 use crate::curl::{Curl, succeeded};
 use crate::guard::Guard;
 use crate::programs::CURL;
-use crate::row::{Play, Row};
+use crate::row::{Case, Row};
 
 pub(super) const ROWS: [Row; 4] = [
     Row {
         id: "E20",
         situation: "the receiver fails once, and the sender delivers the event again",
-        plays: &[Play::quick(&[&CURL], |_| Box::pin(fails_once()))],
+        cases: &[Case::quick(&[&CURL], |_| Box::pin(fails_once()))],
     },
     Row {
         id: "E21",
         situation: "GitHub sends one event to two hooks, and somebody presses Redeliver",
-        plays: &[Play::quick(&[&CURL], |_| Box::pin(two_hooks()))],
+        cases: &[Case::quick(&[&CURL], |_| Box::pin(two_hooks()))],
     },
     Row {
         id: "E22",
         situation: "an event is delivered again after its record has expired",
-        plays: &[Play::quick(&[&CURL], |_| Box::pin(comes_late()))],
+        cases: &[Case::quick(&[&CURL], |_| Box::pin(comes_late()))],
     },
     Row {
         id: "E23",
         situation: "the sender calls the id of a message svix-id",
-        plays: &[Play::quick(&[&CURL], |_| Box::pin(another_name()))],
+        cases: &[Case::quick(&[&CURL], |_| Box::pin(another_name()))],
     },
 ];
 

@@ -11,14 +11,14 @@ use oncegate_test_support::{Answer, Gate, Reply, Upstream};
 use crate::curl::Curl;
 use crate::guard::{Guard, PAYMENTS, base_with};
 use crate::programs::ENVOY_MESH;
-use crate::row::{Play, Row};
+use crate::row::{Case, Row};
 
 pub(super) const ROWS: [Row; 1] = [Row {
     id: "E38",
     situation: "a mesh retries in front of the sidecar, and the API's answers get lost",
-    plays: &[
-        Play::full(&[&ENVOY_MESH], |programs| Box::pin(cut(programs[0]))),
-        Play::full(&[&ENVOY_MESH], |programs| Box::pin(late(programs[0]))),
+    cases: &[
+        Case::full(&[&ENVOY_MESH], |programs| Box::pin(cut(programs[0]))),
+        Case::full(&[&ENVOY_MESH], |programs| Box::pin(late(programs[0]))),
     ],
 }];
 

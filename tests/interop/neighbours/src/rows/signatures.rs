@@ -8,19 +8,19 @@ use oncegate_test_support::{Policy, Request, Route, Upstream};
 use serde_json::Value;
 
 use crate::guard::Guard;
-use crate::row::{Play, Row};
+use crate::row::{Case, Row};
 
 /// Where `tests/setup.sh neighbours` installs the libraries.
 macro_rules! packages {
     () => {
-        concat!(env!("CARGO_MANIFEST_DIR"), "/../../../target/neighbours/webhooks")
+        concat!(env!("CARGO_MANIFEST_DIR"), "/..")
     };
 }
 
 /// The library with this name on npm, and the `style` for its sender.
-macro_rules! play {
+macro_rules! case {
     ($library:literal, $style:literal) => {
-        Play::full(
+        Case::full(
             &[&Program {
                 name: $library,
                 command: "node",
@@ -45,15 +45,15 @@ macro_rules! play {
 pub(super) const ROWS: [Row; 1] = [Row {
     id: "E19",
     situation: "forged webhooks come before and after the genuine one, while a secret is rotated",
-    plays: &[
-        play!("standardwebhooks", "standard"),
-        play!("svix", "standard"),
-        play!("stripe", "stripe"),
-        play!("@octokit/webhooks-methods", "github"),
-        play!("@shopify/shopify-api", "shopify"),
-        play!("@shopify/shopify-api", "shopify-event"),
-        play!("@slack/bolt", "slack"),
-        play!("square", "square"),
+    cases: &[
+        case!("standardwebhooks", "standard"),
+        case!("svix", "standard"),
+        case!("stripe", "stripe"),
+        case!("@octokit/webhooks-methods", "github"),
+        case!("@shopify/shopify-api", "shopify"),
+        case!("@shopify/shopify-api", "shopify-event"),
+        case!("@slack/bolt", "slack"),
+        case!("square", "square"),
     ],
 }];
 

@@ -3,72 +3,68 @@
 use std::fs;
 
 use oncegate_test_support::gateway::{Launch, binary};
-use oncegate_test_support::program::{Program, Running};
+use oncegate_test_support::program::Program;
 use oncegate_test_support::proxy::{Cut, FaultProxy, How, Since, Toward};
+use oncegate_test_support::redis::RedisServer;
 use oncegate_test_support::score::Score;
 use oncegate_test_support::wait::until;
 use oncegate_test_support::{Gateway, Policy, Reply, Route, Upstream};
-use tokio::process::Command;
 
 use crate::curl::{Curl, succeeded};
 use crate::guard::{Guard, PAYMENTS, base, base_with};
-use crate::programs::{FULL_DISK, REDIS_7, REDIS_8, REDIS_SLOW, VALKEY};
-use crate::row::{Play, Row};
+use crate::programs::{FULL_DISK, REDIS_7, REDIS_8, SLOW_DISK, VALKEY};
+use crate::row::{Case, Row};
 
 pub(super) const ROWS: [Row; 6] = [
     Row {
         id: "E03",
         situation: "a policy with another scope takes effect by a restart",
-        plays: &[Play::quick(&[&REDIS_7], |programs| Box::pin(another_scope(programs[0])))],
+        cases: &[Case::quick(&[&REDIS_7], |programs| Box::pin(another_scope(programs[0])))],
     },
     Row {
         id: "E04",
         situation: "the secret of derived keys is turned on by a restart",
-        plays: &[Play::quick(&[&REDIS_7], |programs| Box::pin(another_secret(programs[0])))],
+        cases: &[Case::quick(&[&REDIS_7], |programs| Box::pin(another_secret(programs[0])))],
     },
     Row {
         id: "E05",
         situation: "the store is restored from a dump that an append-only file hides",
-        plays: &[
-            Play::quick(&[&REDIS_7], |programs| Box::pin(emptied(programs[0]))),
-            Play::full(&[&REDIS_8], |programs| Box::pin(emptied(programs[0]))),
-            Play::full(&[&VALKEY], |programs| Box::pin(emptied(programs[0]))),
+        cases: &[
+            Case::quick(&[&REDIS_7], |programs| Box::pin(emptied(programs[0]))),
+            Case::full(&[&REDIS_8], |programs| Box::pin(emptied(programs[0]))),
+            Case::full(&[&VALKEY], |programs| Box::pin(emptied(programs[0]))),
         ],
     },
     Row {
         id: "E06",
         situation: "the answer to a reservation is lost, and a replica without it is promoted",
-        plays: &[
-            Play::quick(&[&REDIS_7], |programs| Box::pin(failed_over(programs[0]))),
-            Play::full(&[&REDIS_8], |programs| Box::pin(failed_over(programs[0]))),
-            Play::full(&[&VALKEY], |programs| Box::pin(failed_over(programs[0]))),
+        cases: &[
+            Case::quick(&[&REDIS_7], |programs| Box::pin(failed_over(programs[0]))),
+            Case::full(&[&REDIS_8], |programs| Box::pin(failed_over(programs[0]))),
+            Case::full(&[&VALKEY], |programs| Box::pin(failed_over(programs[0]))),
         ],
     },
     Row {
         id: "E10",
         situation: "Redis is killed while its disk is slow",
-        plays: &[Play::full(&[&REDIS_SLOW], |programs| Box::pin(killed(programs[0])))],
+        cases: &[Case::full(&[&REDIS_7], |programs| Box::pin(killed(programs[0])))],
     },
     Row {
         id: "E29",
         situation: "the disk of the embedded store is full, and then has room again",
-        plays: &[Play::full(&[&FULL_DISK], |programs| Box::pin(full_disk(programs[0])))],
+        cases: &[Case::full(&[&FULL_DISK], |programs| Box::pin(full_disk(programs[0])))],
     },
 ];
 
-async fn store(program: &Program) -> Running {
-    program.start().await.expect("the store starts")
+fn store(program: &Program) -> RedisServer {
+    RedisServer::builder()
+        .command(&[program.executable()])
+        .config("repl-diskless-sync-delay", "0")
+        .start()
 }
 
 fn url(address: std::net::SocketAddr) -> String {
     format!("redis://{address}/0")
-}
-
-async fn cli(store: &Running, command: &[&str]) -> String {
-    let port = store.address().port().to_string();
-    let output = Command::new("redis-cli").args(["-p", &port]).args(command).output().await;
-    let output = output.expect("redis-cli can be run");
-    String::from_utf8_lossy(&output.stdout).trim().to_owned()
 }
 
 /// Pays, and restarts the gateway with something changed that would make it forget the payment. It
@@ -90,7 +86,7 @@ async fn restarted(
 }
 
 async fn another_scope(program: &Program) -> Score {
-    let (service, store) = (Upstream::start().await, store(program).await);
+    let (service, store) = (Upstream::start().await, store(program));
     let by = |header: &str, overlap: &[(&str, &str)]| {
         let scope = format!("{{ header = {header:?} }}");
         let fields = [&[("scope", scope.as_str())], overlap].concat();
@@ -110,7 +106,7 @@ async fn another_scope(program: &Program) -> Score {
 }
 
 async fn another_secret(program: &Program) -> Score {
-    let (service, store) = (Upstream::start().await, store(program).await);
+    let (service, store) = (Upstream::start().await, store(program));
     let with = |secrets: &str| {
         let policy = Policy::new()
             .upstream("payments", &[&service.url()])
@@ -131,27 +127,27 @@ async fn another_secret(program: &Program) -> Score {
 /// The gateway cannot protect keys while the records are gone, and must report that. They return
 /// with the files that Redis does read.
 async fn emptied(program: &Program) -> Score {
-    let (service, mut store) = (Upstream::start().await, store(program).await);
+    let (service, mut store) = (Upstream::start().await, store(program));
     let guard = Guard::on(&url(store.address()), base(&service.url())).await;
     let payment = guard.payment("payment");
     let first = payment.insist(1).await;
     until("the gateway to leave its sign in the store", async || {
-        cli(&store, &["KEYS", "*{sign-*"]).await.contains("sign").then_some(())
+        store.cli(&["KEYS", "*{sign-*"]).contains("sign").then_some(())
     })
     .await;
-    let files = store.directory().join("appendonlydir");
-    let backup = store.directory().join("backup");
-    cli(&store, &["SAVE"]).await;
+    let files = store.dir().join("appendonlydir");
+    let backup = store.dir().join("backup");
+    store.cli(&["SAVE"]);
     store.kill();
     fs::rename(&files, &backup).expect("an append-only file");
-    store.restart().await.expect("the store starts again");
+    store.restart();
     guard.gateway.until_logged("lost all its records").await;
     let alerts = guard.gateway.metrics().await.sum("oncegate_violations_total", &[]);
 
     store.kill();
     fs::remove_dir_all(&files).expect("a new append-only file");
     fs::rename(&backup, &files).expect("the backup");
-    store.restart().await.expect("the store starts again");
+    store.restart();
     until("the gateway to be ready", async || guard.gateway.is_ready().await.then_some(())).await;
     let retried = payment.insist(3).await;
     Score::of("the payment", 1, service.runs())
@@ -163,12 +159,12 @@ async fn emptied(program: &Program) -> Score {
 /// connection, and must not assume that it is replicated.
 async fn failed_over(program: &Program) -> Score {
     let service = Upstream::start().await;
-    let (primary, replica) = (store(program).await, store(program).await);
+    let (primary, replica) = (store(program), store(program));
     let link = FaultProxy::start(primary.address());
     let port = link.address().port().to_string();
-    cli(&replica, &["REPLICAOF", "127.0.0.1", &port]).await;
+    replica.cli(&["REPLICAOF", "127.0.0.1", &port]);
     until("the replica to follow", async || {
-        cli(&primary, &["INFO", "replication"]).await.contains("state=online").then_some(())
+        primary.cli(&["INFO", "replication"]).contains("state=online").then_some(())
     })
     .await;
     let front = FaultProxy::start(primary.address());
@@ -192,7 +188,7 @@ async fn failed_over(program: &Program) -> Score {
     front.until_cuts(1).await;
     drop(primary);
     gateway.kill();
-    cli(&replica, &["REPLICAOF", "NO", "ONE"]).await;
+    replica.cli(&["REPLICAOF", "NO", "ONE"]);
     let other = Launch::on_url(&url(replica.address()), policy()).start().await;
     let retried = payment(&other, "payment").insist(3).await;
     Score::of("the payment", 1, service.runs_of("payment"))
@@ -203,7 +199,12 @@ async fn failed_over(program: &Program) -> Score {
 /// The profile that docs/operations/redis.md recommends where nothing may be lost.
 async fn killed(program: &Program) -> Score {
     const PAYMENTS: usize = 12;
-    let (service, mut store) = (Upstream::start().await, store(program).await);
+    let (service, scratch) = (Upstream::start().await, tempfile::tempdir().expect("a directory"));
+    let library = scratch.path().join("slow.so").display().to_string();
+    SLOW_DISK.run(&[("library", library.as_str())]).expect("the library compiles");
+    let command = ["env".into(), format!("LD_PRELOAD={library}").into(), program.executable()];
+    let mut store =
+        RedisServer::builder().command(&command).config("appendfsync", "always").start();
     let guard = Guard::on(&url(store.address()), base(&service.url())).await;
     let payments: Vec<Curl> =
         (0..PAYMENTS).map(|n| guard.payment(&format!("payment-{n}"))).collect();
@@ -211,7 +212,7 @@ async fn killed(program: &Program) -> Score {
         payment.insist(3).await;
     }
     store.kill();
-    store.restart().await.expect("the store starts again");
+    store.restart();
     until("the gateway to be ready", async || guard.gateway.is_ready().await.then_some(())).await;
     let mut score = Score::default();
     for (number, payment) in payments.iter().enumerate() {

@@ -49,22 +49,22 @@ impl Step {
 pub type Outcomes = BTreeMap<Step, String>;
 
 /// The outcomes of kinds, by their names.
-pub type Played = BTreeMap<String, Outcomes>;
+pub type Results = BTreeMap<String, Outcomes>;
 
-/// Plays all kinds, a few at a time, and adds their outcomes to `played`.
+/// Tests all kinds, a few at a time, and adds their outcomes to `results`.
 pub(crate) async fn each<'a, F: Future<Output = Outcomes>>(
     kinds: &'a [Kind],
-    played: &mut Played,
-    play: impl Fn(&'a Kind) -> F,
+    results: &mut Results,
+    send: impl Fn(&'a Kind) -> F,
 ) {
     let mut ended = futures::stream::iter(kinds)
         .map(|kind| {
-            let outcomes = play(kind);
+            let outcomes = send(kind);
             async move { (kind, outcomes.await) }
         })
         .buffer_unordered(AT_ONCE);
     while let Some((kind, outcomes)) = ended.next().await {
-        played.entry(kind.name.clone()).or_default().extend(outcomes);
+        results.entry(kind.name.clone()).or_default().extend(outcomes);
     }
 }
 

@@ -1,19 +1,19 @@
 #!/usr/bin/env bash
-# Copies the documents of the packages into an empty directory: papers.sh DIR. Pages keep their relative
+# Copies the documents of the packages into an empty directory: documents.sh DIR. Pages keep their relative
 # paths, so that their links work.
 set -euo pipefail
 shopt -s nullglob
-papers=$(realpath "$1")
+documents=$(realpath "$1")
 cd "$(dirname "$0")/../.."
 cp --parents -r docs/*.md docs/tutorial/*.py docs/{guide,reference,operations} \
   policies/schema* policies/demo.toml policies/{examples,recipes} \
   plugins/wit/*.wit deploy/{helm/oncegate,kubernetes,monitoring,redis,systemd} deploy/receipts/receipts* \
-  deploy/events/{kubernetes.yaml,oncegate-events.service,tables.sql} CHANGELOG.md "$papers"
-cp LICENSE-* deploy/packages/README.md "$papers"
-find "$papers/docs" -name '*.md' -exec sed -i 's|\.\./deploy/packages/README\.md|../README.md|g' {} +
+  deploy/events/{kubernetes.yaml,oncegate-events.service,tables.sql} CHANGELOG.md "$documents"
+cp LICENSE-* deploy/packages/README.md "$documents"
+find "$documents/docs" -name '*.md' -exec sed -i 's|\.\./deploy/packages/README\.md|../README.md|g' {} +
 
 # Pages also name files that only the repository has. Their names stay, without a link.
-find "$papers" -name '*.md' | while read -r page; do
+find "$documents" -name '*.md' | while read -r page; do
   for target in $(grep -oP '\]\(\K[^)#:]+(?=[)#])' "$page" | sort -u); do
     [ -e "$(dirname "$page")/$target" ] || sed -i "s|\[\([^]]*\)\]($target\(#[^)]*\)\?)|\1|g" "$page"
   done
