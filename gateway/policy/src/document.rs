@@ -90,8 +90,8 @@ table! {
         /// Encryption of answers and fingerprints in the store.
         "sealing" => sealing: Section<SealingDocument> { absent "its defaults"; },
         /// The keys that encrypt records, by name: 32 random bytes in base64 or hexadecimal. All of
-        /// them decrypt; the one
-        /// that `sealing.current` names encrypts. Keep them out of files: `ONCEGATE_SEALING_KEYS__NAME`.
+        /// them decrypt; the one that `sealing.current` names encrypts. Keep them out of files:
+        /// `ONCEGATE_SEALING_KEYS__NAME`.
         "sealing_keys" => sealing_keys: Section<SealingKeysDocument> {},
         /// How much one plugin may take.
         "plugin_limits" => plugin_limits: Section<PluginLimitsDocument> { absent "its defaults"; },

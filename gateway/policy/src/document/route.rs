@@ -81,8 +81,8 @@ table! {
             see "[Requests without a key](routing.md#requests-without-a-key)";
         },
         /// What becomes of a request that lacks the header, cookie or credential of its scope, such
-        /// as a sign-in.
-        /// With an authenticator, `"forward"` also lets a bad credential pass if the request has no key.
+        /// as a sign-in. With an authenticator, `"forward"` also lets a bad credential pass if the
+        /// request has no key.
         "missing_scope" => missing_scope: MissingKey {
             absent "refused; with a cookie, as `missing_key`";
             example "forward";
@@ -98,8 +98,7 @@ table! {
         /// ends the warning about refreshed tokens.
         "stable_scope" => stable_scope: bool { default false; },
         /// Whose keys the route holds: those of an authenticated caller, of a header's or a
-        /// cookie's value, or
-        /// shared by all clients.
+        /// cookie's value, or shared by all clients.
         "scope" => scope: ScopeField {
             absent "required with `key`";
             see "[Scope](scopes.md)";

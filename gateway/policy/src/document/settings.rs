@@ -417,8 +417,8 @@ table! {
         /// time; files of replaced components stay until then.
         "directory" => directory: String { example "/var/cache/oncegate"; },
         /// What authenticates the files in `directory`: one that was not written under this secret
-        /// is logged, not used
-        /// and replaced. At least 16 bytes. Keep it out of files: `ONCEGATE_PLUGIN_CACHE__SECRET`.
+        /// is logged, not used and replaced. At least 16 bytes. Keep it out of files:
+        /// `ONCEGATE_PLUGIN_CACHE__SECRET`.
         "secret" => secret: LongSecret { absent "`secrets.fingerprint`"; },
     }
 }
@@ -447,8 +447,7 @@ table! {
             example "/var/cache/oncegate/downloads";
         },
         /// The largest size of `directory`. Beyond it the least recently used files are removed,
-        /// but none that
-        /// a gateway uses.
+        /// but none that a gateway uses.
         "cache_size" => cache_size: Size {
             default "256MiB";
             from "0B" to "1024GiB";
@@ -484,8 +483,8 @@ table! {
         /// code. Without it a `type` is a URN.
         "base_url" => base_url: BaseUrl { example "https://api.example.com/problems/"; },
         /// How the gateway's own errors are written: as problem details, with a member `error` as
-        /// many SDKs expect
-        /// it, or by a template of your own. It also counts where no route matches.
+        /// many SDKs expect it, or by a template of your own. It also counts where no route
+        /// matches.
         "form" => form: ProblemForm {
             default "problem";
             see "[Errors](headers-and-errors.md#errors)";

@@ -15,7 +15,7 @@ pub struct RedisConfig {
     pub namespace: String,
     /// The ACL user; `None` for the default user.
     pub username: Option<String>,
-    /// The password for Redis or PostgreSQL.
+    /// The password of that user.
     pub password: Option<String>,
     /// The ACL user of the sentinels; `None` for their default user.
     pub sentinel_username: Option<String>,
