@@ -66,7 +66,7 @@ impl Profile {
         }
         for (name, upstream) in &policy.upstreams {
             profile.service.extend(upstream.endpoints.iter().map(ToString::to_string));
-            let mut part = Part::of(upstream);
+            let mut part = Part::of(&**upstream);
             part.add(&upstream_options(policy, name));
             profile.parts.insert(format!("upstream `{name}`"), part);
         }
