@@ -186,7 +186,7 @@ groups:
           severity: page
         annotations:
           summary: "{{ $labels.task }} carries no events: its settings are wrong."
-          runbook: docs/operations/runbook.md#oncegateeventsstopped
+          runbook: docs/guide/events-operations.md#oncegateeventsstopped
       - alert: OncegateEventsLate
         expr: "max by (job, task) (oncegate_events_oldest_unfinished_seconds) > 600"
         for: 5m
@@ -194,7 +194,7 @@ groups:
           severity: page
         annotations:
           summary: "An event of {{ $labels.task }} has waited for more than ten minutes."
-          runbook: docs/operations/runbook.md#oncegateeventslate
+          runbook: docs/guide/events-operations.md#oncegateeventslate
       - alert: OncegateEventsStuck
         expr: "max by (job, task) (oncegate_events_oldest_publishing_seconds) > 900"
         for: 5m
@@ -202,7 +202,7 @@ groups:
           severity: ticket
         annotations:
           summary: "A row of {{ $labels.task }} has been PUBLISHING for a quarter of an hour."
-          runbook: docs/operations/runbook.md#oncegateeventsstuck
+          runbook: docs/guide/events-operations.md#oncegateeventsstuck
       - alert: OncegateEventsParked
         expr: "sum by (job, task) ((oncegate_events_attempts_total{outcome=\"parked\"} unless oncegate_events_attempts_total{outcome=\"parked\"} offset 15m) or increase(oncegate_events_attempts_total{outcome=\"parked\"}[15m])) > 0"
         for: 0m
@@ -210,4 +210,4 @@ groups:
           severity: ticket
         annotations:
           summary: "{{ $labels.task }} has an event that does not get through."
-          runbook: docs/operations/runbook.md#oncegateeventsparked
+          runbook: docs/guide/events-operations.md#oncegateeventsparked

@@ -265,4 +265,4 @@ tests:
           - exp_labels: {job: oncegate-events, task: billing, severity: page}
             exp_annotations:
               summary: An event of billing has waited for more than ten minutes.
-              runbook: docs/operations/runbook.md#oncegateeventslate
+              runbook: docs/guide/events-operations.md#oncegateeventslate

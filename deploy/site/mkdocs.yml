@@ -39,7 +39,8 @@ plugins:
       redirect_maps:
         guarantees.md#when-an-outcome-is-unknown: operations/unknown-outcomes.md
         guide/conformance.md#add-a-case: internals/extending.md#add-a-conformance-case
-        guide/events-kafka.md#upgrading-from-020: operations/earlier-releases.md#from-020
+        guide/events-kafka.md#upgrading-from-020: guide/events-operations.md#repeated-headers-in-kafka
+        guide/events.md#run-it: guide/events-operations.md#run-it
         guide/policies.md#at-most-once-or-exactly-once: guarantees.md#the-promise
         guide/policies.md#change-a-policy: operations/changing.md
         guide/policies.md#refusals-that-come-after-the-work: reference/statuses.md#refusals-that-come-after-the-work
@@ -116,13 +117,20 @@ plugins:
         operations/upgrading.md#from-020: operations/earlier-releases.md#from-020
         operations/upgrading.md#from-030: operations/earlier-releases.md#from-030
         operations/upgrading.md#records-that-020-has-written: operations/earlier-releases.md#records-that-020-has-written
-        operations/upgrading.md#repeated-headers-in-kafka: operations/earlier-releases.md#repeated-headers-in-kafka
+        operations/upgrading.md#repeated-headers-in-kafka: guide/events-operations.md#repeated-headers-in-kafka
         operations/upgrading.md#wait-with-these-until-no-020-runs: operations/earlier-releases.md#wait-with-these-until-no-020-runs
+        reference/command-line.md#oncegate-events-check: guide/events-operations.md#oncegate-events-check
+        reference/command-line.md#oncegate-events-dead-letters: guide/events-operations.md#oncegate-events-dead-letters
+        reference/command-line.md#oncegate-events-parked: guide/events-operations.md#oncegate-events-parked
+        reference/command-line.md#oncegate-events-run: guide/events-operations.md#oncegate-events-run
+        reference/command-line.md#oncegate-events-table: guide/events-operations.md#oncegate-events-table
+        reference/command-line.md#oncegate-events: guide/events-operations.md#oncegate-events
         reference/headers-and-errors.md#what-an-answer-means: reference/statuses.md#what-a-status-means
         reference/keys.md#changing-only_forms: operations/changing.md#changing-only_forms
         reference/keys.md#fingerprints-and-changes-of-keys: reference/keys.md#fingerprints-and-lifetimes
         reference/keys.md#overlap: operations/changing.md#overlap
         reference/keys.md#replacing-the-secret: operations/changing.md#replacing-the-secret
+        reference/metrics.md#events: guide/events-operations.md#metrics
         reference/policy.md#reload: operations/changing.md#reload
         reference/proofs.md#nested-calls: reference/statuses.md#nested-calls
         reference/proofs.md#refusals-that-ask-for-the-request-again: reference/statuses.md#refusals-that-ask-for-the-request-again

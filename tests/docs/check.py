@@ -9,15 +9,12 @@ import os
 import signal
 import sys
 import tempfile
-from collections.abc import Iterator
 from pathlib import Path
-from urllib.parse import unquote, urlsplit
 
-from markdown_page import anchors, blocks, links
+from links import REPOSITORY, broken_links_everywhere
 from reader import SHOP_PORT, Reader
-from transcript import Command, commands, significant
+from transcript import Command, commands
 
-REPOSITORY = Path(__file__).resolve().parents[2]
 SHOP = REPOSITORY / "docs/tutorial/shop.py"
 PROVIDER = REPOSITORY / "docs/tutorial/provider.py"
 PROTECT = "docs/guide/policies.md"
@@ -66,32 +63,6 @@ def follow(page: str, reader: Reader) -> tuple[int, int]:
     return len(typed), as_shown
 
 
-def all_pages(root: Path) -> Iterator[Path]:
-    for folder, folders, files in os.walk(root):
-        folders[:] = sorted(set(folders) - {".git", "node_modules", "target"})
-        yield from (Path(folder, file) for file in sorted(files) if file.endswith(".md"))
-
-
-def broken_links(root: Path) -> Iterator[str]:
-    """A block below `<!-- excerpt: PATH -->` counts as a link to its lines. Links to other sites are not tried."""
-    for page in all_pages(root):
-        text, name = page.read_text(), page.relative_to(root)
-        for line, link in links(text):
-            url = urlsplit(link)
-            if url.scheme or url.netloc:
-                continue
-            target = page.parent / unquote(url.path) if url.path else page
-            if not target.exists():
-                yield f"{name}:{line}: {link}: no such file"
-            elif url.fragment and not (target.is_file() and url.fragment in anchors(target.read_text())):
-                yield f"{name}:{line}: {link}: no such heading"
-        for block in blocks(text):
-            if source := block.markers.get("excerpt"):
-                whole = (root / source).read_text() if (root / source).is_file() else ""
-                if "\n".join(significant(block.code.splitlines())) not in "\n".join(significant(whole.splitlines())):
-                    yield f"{name}:{block.line}: {source}: no such lines"
-
-
 def main() -> int:
     built = Path(os.environ.get("CARGO_TARGET_DIR", REPOSITORY / "target"), "debug/oncegate")
     program = Path(os.environ.get("ONCEGATE_BIN") or built).resolve()
@@ -106,7 +77,7 @@ def main() -> int:
         with tempfile.TemporaryDirectory() as home, Reader(Path(home), program, [SHOP, PROVIDER]) as reader:
             counts = follow(page, reader)
         typed, as_shown = typed + counts[0], as_shown + counts[1]
-    broken = list(broken_links(REPOSITORY))
+    broken = broken_links_everywhere()
     print(*broken, f"pages: {typed} commands, {as_shown} as shown, {len(broken)} broken links", sep="\n")
     return 0 if as_shown == typed and not broken else 1
 

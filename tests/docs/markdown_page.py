@@ -47,6 +47,12 @@ def links(page: str) -> list[tuple[int, str]]:
     return [(line_at(text, found.start()), found[1]) for found in re.finditer(r"\]\(([^)\s]+)\)", text)]
 
 
+def quoted(page: str) -> list[tuple[int, str]]:
+    """The line and the text of each span in backticks."""
+    text = without_blocks(page)
+    return [(line_at(text, found.start()), found[1]) for found in re.finditer(r"`([^`]+)`", text)]
+
+
 def anchors(page: str) -> set[str]:
     """The anchors that a forge gives to the headings. It numbers those that repeat."""
     headings = re.findall(r"^#+ (.+)$", without_blocks(page), re.MULTILINE)

@@ -4,7 +4,6 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from check import broken_links
 from reader import Reader
 from transcript import commands
 
@@ -43,14 +42,3 @@ class Check(unittest.TestCase):
     def test_a_here_document_is_written_in_the_folder_that_was_entered(self) -> None:
         page = "```console\n$ mkdir a\n$ cd a\n$ cat > b <<'END'\ntext\nEND\n$ cat ../a/b\ntext\n```\n"
         self.assertEqual(problems(page), [None] * 4)
-
-    def test_a_missing_file_heading_or_excerpt_is_a_broken_link(self) -> None:
-        with tempfile.TemporaryDirectory() as root:
-            Path(root, "a.md").write_text(
-                "# A `b`, c\n[1](#a-b-c) [2](a.md#a-b-c) `[3](code.md)` [4](https://example.com/x)\n"
-                "[5](b.md) [6](#d)\n<!-- excerpt: gone.py -->\n```\n# d\n```\n"
-            )
-            self.assertEqual(
-                list(broken_links(Path(root))),
-                ["a.md:3: b.md: no such file", "a.md:3: #d: no such heading", "a.md:6: gone.py: no such lines"],
-            )

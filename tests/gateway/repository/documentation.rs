@@ -12,38 +12,7 @@ use oncegate_test_support::world::payment;
 use oncegate_test_support::{Gateway, Policy, Reply, Store, StoreKind, Upstream, guests};
 use tempfile::TempDir;
 
-use crate::common::{ADMIN_TOKEN, read_file, repository};
-
-/// So a copy of an example has edition 2, whose retries wait.
-#[test]
-fn every_example_has_the_latest_edition() {
-    for page in [
-        "docs/guide/policies.md",
-        "policies/demo.toml",
-        "policies/examples/first-route/oncegate.toml",
-        "policies/examples/gateway.toml",
-        "policies/examples/gift-cards.toml",
-        "policies/examples/json-rpc.toml",
-        "policies/examples/mcp.toml",
-        "policies/examples/orders.toml",
-        "policies/examples/overlap.toml",
-        "policies/examples/own-plugin/tenant-order.toml",
-        "policies/examples/payments.toml",
-        "policies/examples/transfers.toml",
-        "policies/examples/webhooks.yaml",
-        "docs/guide/plugins.md",
-        "plugins/templates/answers/policy.toml",
-        "plugins/templates/common/policy.toml",
-        "deploy/compose.yaml",
-        "deploy/helm/kubernetes.yaml",
-        "deploy/kubernetes/policies.yaml",
-    ] {
-        let text = read_file(page);
-        let mut lines = text.lines().map(str::trim_start);
-        let names_it = |line: &str| line.starts_with("edition = 2") || line == "edition: 2";
-        assert!(lines.any(names_it), "{page}");
-    }
-}
+use crate::common::{ADMIN_TOKEN, repository};
 
 /// The pages' example of the first digits of an identity.
 const SHORT_IDENTITY: &str = "5f0c83d1b7a2";

@@ -7,8 +7,6 @@ mod former_paths;
 mod import_graph;
 mod inclusions;
 mod layers;
-mod links;
-mod packaged_pages;
 mod reference;
 mod runbook;
 mod security;

@@ -1,14 +1,19 @@
 //! Generates the reference of the command line from `--help`, and compares it with its page.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::process::Command;
-use std::{env, fs};
 
 use oncegate_test_support::gateway::binary;
 
-use crate::common::{read_file, repository, text};
+use super::generated;
+use crate::common::{read_file, text};
 
-const PAGE: &str = "docs/reference/command-line.md";
+/// Each program, and the page with its commands.
+const PAGES: [(&str, &str); 2] = [
+    ("oncegate", "docs/reference/command-line.md"),
+    ("oncegate-events", "docs/guide/events-operations.md"),
+];
 const BEGIN: &str = "<!-- begin: generated -->\n";
 const END: &str = "<!-- end: generated -->";
 
@@ -108,20 +113,13 @@ fn describe(command: &str, described: &mut BTreeMap<Entry, String>, page: &mut S
 
 #[test]
 fn the_command_line_reference_is_what_the_programs_print() {
-    let mut generated = String::new();
-    for program in ["oncegate", "oncegate-events"] {
-        describe(program, &mut BTreeMap::new(), &mut generated);
+    for (program, path) in PAGES {
+        let mut commands = String::new();
+        describe(program, &mut BTreeMap::new(), &mut commands);
+        let page = read_file(path);
+        let (before, rest) = page.split_once(BEGIN).expect(BEGIN);
+        let (_, after) = rest.split_once(END).expect(END);
+        generated(Path::new(path), &format!("{before}{BEGIN}{commands}\n{END}{after}"))
+            .expect("the page is up to date: otherwise run `make reference`");
     }
-    generated.push('\n');
-
-    let page = read_file(PAGE);
-    let (before, rest) = page.split_once(BEGIN).expect(BEGIN);
-    let (written, after) = rest.split_once(END).expect(END);
-    if env::var_os("ONCEGATE_WRITE_REFERENCE").is_some() {
-        let page = format!("{before}{BEGIN}{generated}{END}{after}");
-        fs::write(repository().join(PAGE), page).expect("the page can be written");
-        return;
-    }
-    let difference = written.lines().zip(generated.lines()).find(|(page, help)| page != help);
-    assert!(written == generated, "{PAGE} is out of date: run `make reference`\n{difference:#?}");
 }

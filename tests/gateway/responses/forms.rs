@@ -1,4 +1,4 @@
-//! HTML forms: the policy of the guide, and the scope by a cookie.
+//! HTML forms: the recipe, and the scope by a cookie.
 
 use oncegate_test_support::policy::OPERATION;
 use oncegate_test_support::world::{KEY, payment};
@@ -7,10 +7,8 @@ use serde_json::json;
 
 use crate::common::read_file;
 
-fn guide_policy(upstream: &Upstream) -> String {
-    let page = read_file("docs/guide/forms.md");
-    let block = page.split("```toml\n").nth(1).and_then(|rest| rest.split("```").next());
-    block.expect("a policy").replace("http://127.0.0.1:3000", &upstream.url())
+fn recipe(upstream: &Upstream) -> String {
+    read_file("policies/recipes/forms.toml").replace("http://127.0.0.1:3000", &upstream.url())
 }
 
 fn sign_in(cookies: &str, password: &str) -> Request {
@@ -34,7 +32,7 @@ async fn with_scope(scope: &str) -> World {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_double_click_signs_in_once_and_nobody_else_gets_the_session() {
-    let world = World::start(StoreKind::Embedded, guide_policy).await;
+    let world = World::start(StoreKind::Embedded, recipe).await;
     let gate = Gate::new();
     world.upstream.always(|call| session(call.run));
     world.upstream.next(session(1).held_by(&gate));
@@ -62,10 +60,9 @@ async fn a_double_click_signs_in_once_and_nobody_else_gets_the_session() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_request_without_the_cookie_passes_whatever_its_size() {
-    let world = World::start(StoreKind::Embedded, |upstream| {
-        guide_policy(upstream).replace("32MiB", "1KiB")
-    })
-    .await;
+    let world =
+        World::start(StoreKind::Embedded, |upstream| recipe(upstream).replace("64MiB", "1KiB"))
+            .await;
     let upload = || Request::post("/repo.git/git-receive-pack").body(vec![b'x'; 4096]);
     for request in [
         upload(),
