@@ -51,6 +51,7 @@ plugins:
         guide/policies.md#write-a-policy: guide/policies.md#protect-an-api
         guide/receipts.md#a-probe-that-voids-a-fence: reference/probes.md#a-probe-that-voids-a-fence
         guide/receipts.md#receipts-exactly-once: guide/receipts.md#add-receipts-exactly-once
+        guide/receipts.md#the-recipe: guide/receipts.md#set-it-up
         guide/recipes.md#add-a-recipe: internals/extending.md#add-a-recipe
         internals/decisions/0002-key-epochs.md#requests-that-020-filed-wrongly: internals/decisions/0002-key-epochs.md#superseded-records
         internals/decisions/0002-key-epochs.md#requests-that-030-filed-wrongly: internals/decisions/0002-key-epochs.md#superseded-records
