@@ -195,7 +195,7 @@ pub(crate) static LIBRARIES: [Library; 10] = [
     retrying("grpcio", &GRPC, &[PYTHON, GRPCIO, "client"]),
     Library {
         is_quick: false,
-        ..retrying("grpc-go", &GRPC, &[GRPC_GO, "client", DESCRIPTORS, "{programs}/grpc.json"])
+        ..retrying("grpc-go", &GRPC, &[GRPC_GO, "client", DESCRIPTORS, "{common}/grpc.json"])
     },
     retrying("grpc-js", &GRPC, &["node", GRPC_JS, "client"]),
     Library {
