@@ -25,7 +25,7 @@ const bodyOf = ({ amount, size, framing }) => {
 };
 
 const versionOf = (name) =>
-  JSON.parse(readFileSync(new URL(`node_modules/${name}/package.json`, import.meta.url))).version;
+  JSON.parse(readFileSync(new URL(`../../../node_modules/${name}/package.json`, import.meta.url))).version;
 
 const isSecure = ({ url }) => url.startsWith("https:");
 

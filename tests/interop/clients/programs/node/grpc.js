@@ -6,11 +6,11 @@ import grpc from "@grpc/grpc-js";
 import { loadSync } from "@grpc/proto-loader";
 import { PIECES, failure, headersOf, piece, runClient, runServer } from "./lines.js";
 
-const above = (name) => fileURLToPath(new URL(`../${name}`, import.meta.url));
-const { Shop } = grpc.loadPackageDefinition(loadSync(above("shop.proto"))).shop;
+const common = (name) => fileURLToPath(new URL(`../../../common/${name}`, import.meta.url));
+const { Shop } = grpc.loadPackageDefinition(loadSync(common("shop.proto"))).shop;
 
 // A channel retries or hedges only with a policy.
-const RETRYING = readFileSync(above("grpc.json"), "utf8");
+const RETRYING = readFileSync(common("grpc.json"), "utf8");
 const HEDGING = JSON.stringify({
   loadBalancingConfig: [{ round_robin: {} }],
   methodConfig: [{ name: [{ service: "shop.Shop" }], hedgingPolicy: { maxAttempts: 3, hedgingDelay: "0.05s" } }],

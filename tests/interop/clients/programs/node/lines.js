@@ -22,7 +22,7 @@ export const failure = (code, message) => Object.assign(new Error(message), { co
 
 /** Makes each call. `make(call, got)` gives the `Idempotency-Status`, if the library shows it. */
 export function runClient(name, make) {
-  const { version } = JSON.parse(readFileSync(new URL(`node_modules/${name}/package.json`, import.meta.url)));
+  const { version } = JSON.parse(readFileSync(new URL(`../../../node_modules/${name}/package.json`, import.meta.url)));
   say({ name: `${name} ${version}` });
   read(({ id, ...call }) =>
     make(call, (piece) => say({ id, piece })).then(

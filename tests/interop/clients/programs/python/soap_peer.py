@@ -6,7 +6,7 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 from lines import AUTHORIZATION, Call, Failure, piece, run_client
-from mock_api import serve
+from mock_api import Answer, Request, serve
 
 ADDRESSING = "http://www.w3.org/2005/08/addressing"
 MEDIA_TYPES = {
@@ -54,11 +54,12 @@ def be_client() -> None:
     run_client("zeep", make)
 
 
-def pay(_path: str, body: bytes) -> tuple[str, str]:
-    envelope = ElementTree.fromstring(body)
+def pay(sent: Request) -> Answer:
+    envelope = ElementTree.fromstring(sent.body)
     soap = envelope.tag[1:].partition("}")[0]
     text = piece(envelope.findtext(".//{urn:shop}name"), 0).result()
-    return f"{MEDIA_TYPES[soap]}; charset=utf-8", (
+    return Answer(
+        f"{MEDIA_TYPES[soap]}; charset=utf-8",
         f'<s:Envelope xmlns:s="{soap}" xmlns:a="{ADDRESSING}">'
         f"<s:Header><a:RelatesTo>{envelope.findtext(f'.//{{{ADDRESSING}}}MessageID')}</a:RelatesTo></s:Header>"
         f'<s:Body><Piece xmlns="urn:shop">{text}</Piece></s:Body></s:Envelope>'

@@ -29,7 +29,7 @@ async function open(url) {
 async function setUp(options = jwt, { isOpaque } = {}) {
   const site = await listen(
     express()
-      .get("/oidc-client-ts.js", (_, answer) => answer.type("js").send(read("node_modules/oidc-client-ts/dist/browser/oidc-client-ts.js")))
+      .get("/oidc-client-ts.js", (_, answer) => answer.type("js").send(read("../../../node_modules/oidc-client-ts/dist/browser/oidc-client-ts.js")))
       .use((_, answer) => answer.send(read("page.html"))),
   );
   const provider = await startProvider(site, isOpaque);
@@ -173,7 +173,7 @@ const browser = await chromium.launch({ executablePath, args: ["--host-resolver-
 // The provider's notices must not come between the results.
 console.info = console.error;
 console.warn = (text) => /in-memory adapter/.test(text) || console.error(text);
-console.log(`oidc-provider ${JSON.parse(read("package.json")).dependencies["oidc-provider"]}, Chromium ${browser.version()}`);
+console.log(`oidc-provider ${JSON.parse(read("../../../package.json")).dependencies["oidc-provider"]}, Chromium ${browser.version()}`);
 for (const { name, expected, run } of cases.filter(({ name }) => name.includes(process.argv[2] ?? ""))) {
   const error = await run().then(() => null, (thrown) => thrown.stack);
   await endAll();

@@ -1,7 +1,5 @@
 // A page in Chromium that reaches 127.0.0.1 alone, and clicks on its forms.
-import { createRequire } from "node:module";
-
-const { chromium } = createRequire(new URL("../../../../../target/neighbours/browser/", import.meta.url))("playwright-core");
+import { chromium } from "playwright-core";
 
 /** Runs `scenario` with a new page. */
 export async function withPage(scenario) {

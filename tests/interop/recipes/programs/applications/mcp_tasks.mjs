@@ -3,9 +3,9 @@ import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { createServer } from "node:http";
 import { json } from "node:stream/consumers";
-import * as recipe from "../common/recipe.mjs";
+import * as recipe from "../../../common/recipe.mjs";
 
-const require = recipe.installed("applications/node");
+const require = recipe.load;
 const sdk = (path) => require(`@modelcontextprotocol/sdk/${path}`);
 
 function serve() {

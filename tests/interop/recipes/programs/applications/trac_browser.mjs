@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { createServer } from "node:http";
 import { once } from "node:events";
-import * as recipe from "../common/recipe.mjs";
+import * as recipe from "../../../common/recipe.mjs";
 
-const { chromium } = recipe.installed("applications/node")("playwright-core");
+const { chromium } = recipe.load("playwright-core");
 const browser = await chromium.launch({
   executablePath: process.env.CHROMIUM || "/usr/bin/chromium",
   args: ["--disable-gpu", "--disable-quic", "--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"],

@@ -4,14 +4,14 @@ import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import * as recipe from "../common/recipe.mjs";
+import * as recipe from "../../../common/recipe.mjs";
 
 /** Browsers send `Sec-Fetch-Mode` to the first, and over plain HTTP not to the second. */
 const HOSTS = ["127.0.0.1", "shop.test"];
 /** Longer than the guide's time of a double click. */
 const PAUSE_MS = 600;
 
-const { chromium } = recipe.installed("applications/node")("playwright-core");
+const { chromium } = recipe.load("playwright-core");
 const browser = await chromium.launch({
   executablePath: process.env.CHROMIUM || "/usr/bin/chromium",
   args: ["--disable-gpu", "--disable-quic", "--no-proxy-server", "--host-resolver-rules=MAP shop.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"],

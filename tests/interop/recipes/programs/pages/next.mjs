@@ -3,7 +3,7 @@
 import { cpSync, symlinkSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 
-import { PORT, installed, work } from "../common/recipe.mjs";
+import { PORT, installed, work } from "../../../common/recipe.mjs";
 import { start } from "../senders/processes.mjs";
 import { linesOf } from "./guide.mjs";
 

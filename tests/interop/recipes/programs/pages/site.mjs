@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { text } from "node:stream/consumers";
 
-import { PORT, installed, work } from "../common/recipe.mjs";
+import { PORT, installed, work } from "../../../common/recipe.mjs";
 import { linesOf } from "./guide.mjs";
 
 const library = process.argv[2];

@@ -1,9 +1,9 @@
 // AWS's SDK for JavaScript, with its default retries.
 import assert from "node:assert/strict";
 
-import * as recipe from "../common/recipe.mjs";
+import * as recipe from "../../../common/recipe.mjs";
 
-const { DynamoDB } = recipe.installed("senders/node")("@aws-sdk/client-dynamodb");
+const { DynamoDB } = recipe.load("@aws-sdk/client-dynamodb");
 
 const client = (endpoint, secretAccessKey = "test", more = {}) =>
   new DynamoDB({ endpoint, region: "us-east-1", credentials: { accessKeyId: "TEST", secretAccessKey }, ...more });

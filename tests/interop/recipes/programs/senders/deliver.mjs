@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { request as begin } from "node:http";
 import { connect } from "node:http2";
 
-import * as recipe from "../common/recipe.mjs";
+import * as recipe from "../../../common/recipe.mjs";
 import { exchange } from "./http.mjs";
 import { withGateway } from "./processes.mjs";
 import { sender } from "./senders.mjs";

@@ -3,7 +3,7 @@
 import { createHash, createHmac } from "node:crypto";
 import { createServer } from "node:http";
 
-import { work } from "../common/recipe.mjs";
+import { work } from "../../../common/recipe.mjs";
 import { serve } from "./http.mjs";
 
 const sha256 = (text) => createHash("sha256").update(text).digest("hex");

@@ -4,7 +4,7 @@ import { request } from "node:http";
 import { Readable } from "node:stream";
 import { text } from "node:stream/consumers";
 
-import { PORT } from "../common/recipe.mjs";
+import { PORT } from "../../../common/recipe.mjs";
 
 /** Sends one request on a new connection. */
 export async function exchange(url, { method = "POST", headers, body, signal }) {

@@ -1,12 +1,13 @@
 // A client without keys or retries, behind an nginx that repeats requests. nginx has the lines of the guide.
 import assert from "node:assert/strict";
-import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { copyFileSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { resolve } from "node:path";
 
-import * as recipe from "../common/recipe.mjs";
+import * as recipe from "../../../common/recipe.mjs";
 import { exchange } from "./http.mjs";
 import { freePort, start } from "./processes.mjs";
 
+const MAIN = new URL("../../../../support/nginx.conf", import.meta.url);
 const GUIDE = new URL("../../../../../docs/guide/retries.md", import.meta.url);
 
 async function startNginx(url, more = "") {
@@ -15,11 +16,10 @@ async function startNginx(url, more = "") {
   const site = lines.replaceAll("127.0.0.1:8080", new URL(url).host).replace("listen 80;", `listen 127.0.0.1:${port};`);
   assert.notEqual(site.indexOf(`listen 127.0.0.1:${port};`), -1);
   const folder = resolve(`nginx-${port}`);
-  const paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map((kind) => `${kind}_temp_path ${kind};`);
-  const main = "daemon off; master_process off; pid nginx.pid; error_log stderr notice; events {}";
   mkdirSync(folder);
-  writeFileSync(`${folder}/nginx.conf`, `${main} http { access_log off; ${paths.join(" ")} ${more}\n${site}}`);
-  const nginx = start(["nginx", "-p", folder, "-e", "stderr", "-c", "nginx.conf"]);
+  copyFileSync(MAIN, `${folder}/nginx.conf`);
+  writeFileSync(`${folder}/http.conf`, `access_log off; ${more}\n${site}`);
+  const nginx = start(["nginx", "-p", folder, "-e", "stderr", "-c", "nginx.conf", "-g", "error_log stderr notice;"]);
   // It writes this line after it has opened its ports.
   await nginx.says(/getrlimit/);
   return { ...nginx, url: `http://127.0.0.1:${port}` };

@@ -1,7 +1,7 @@
 // A provider with TLS and the API of Stripe. It ignores keys, so only the gateway can stop a duplicate.
 import { createServer } from "node:https";
 
-import { PORT, work } from "../common/recipe.mjs";
+import { PORT, work } from "../../../common/recipe.mjs";
 import { serve } from "./http.mjs";
 import { keys } from "./keys.mjs";
 

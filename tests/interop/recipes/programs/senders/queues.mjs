@@ -3,11 +3,10 @@
 import { createHash, createHmac, randomUUID, sign } from "node:crypto";
 import { createServer, globalAgent } from "node:https";
 
-import { installed } from "../common/recipe.mjs";
+import { load } from "../../../common/recipe.mjs";
 import { listen } from "./http.mjs";
 import { keys } from "./keys.mjs";
 
-const load = installed("senders/node");
 const PUBLISHED = "2026-03-01T12:00:00.000Z";
 const SITE = "https://app.example.com";
 const itemOfBody = ({ body }) => JSON.parse(body).item;

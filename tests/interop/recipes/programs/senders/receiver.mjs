@@ -1,7 +1,7 @@
 // The receiver of a sender's messages: node receiver.mjs SENDER. It verifies each one, and skips no duplicate.
 import { createServer } from "node:http";
 
-import { work } from "../common/recipe.mjs";
+import { work } from "../../../common/recipe.mjs";
 import { serve } from "./http.mjs";
 import { sender } from "./senders.mjs";
 

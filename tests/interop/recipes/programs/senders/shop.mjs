@@ -2,7 +2,7 @@
 import { createServer } from "node:http";
 import { Readable } from "node:stream";
 
-import { work } from "../common/recipe.mjs";
+import { work } from "../../../common/recipe.mjs";
 import { serve } from "./http.mjs";
 
 async function* chat(item) {

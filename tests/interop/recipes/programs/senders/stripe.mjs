@@ -2,10 +2,10 @@
 import assert from "node:assert/strict";
 import { globalAgent } from "node:https";
 
-import * as recipe from "../common/recipe.mjs";
+import * as recipe from "../../../common/recipe.mjs";
 import { keys } from "./keys.mjs";
 
-const Stripe = recipe.installed("senders/node")("stripe");
+const Stripe = recipe.load("stripe");
 globalAgent.options.ca = keys().ca;
 
 function client(url, apiKey = "sk_test_a") {

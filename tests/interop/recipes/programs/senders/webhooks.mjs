@@ -4,10 +4,9 @@ import { createHmac, sign, verify } from "node:crypto";
 import { pathToFileURL } from "node:url";
 import { gzipSync } from "node:zlib";
 
-import { installed } from "../common/recipe.mjs";
+import { load } from "../../../common/recipe.mjs";
 import { keys } from "./keys.mjs";
 
-const load = installed("senders/node");
 const SECRET = process.env.ONCEGATE_SECRETS__WEBHOOKS ?? "whsec_dGhlIHNlY3JldCBvZiB0aGUgc2VuZGVy";
 const hmac = (text, encoding) => createHmac("sha256", SECRET).update(text).digest(encoding);
 const now = () => Math.floor(Date.now() / 1000);
@@ -47,7 +46,6 @@ export const webhooks = {
   },
 
   async github() {
-    const entry = `${process.env.INSTALLED}/senders/node/node_modules/@octokit/webhooks-methods/dist-node/index.js`;
     const octokit = await import(pathToFileURL(entry));
     async function signed(event, id, hook, value) {
       const body = json(value);

@@ -5,7 +5,7 @@ import http from "node:http";
 import http2 from "node:http2";
 import { buffer } from "node:stream/consumers";
 
-import { PORT, work } from "../common/recipe.mjs";
+import { PORT, work } from "../../../common/recipe.mjs";
 import { traffic } from "./traffic.mjs";
 
 const resultsByKey = new Map();

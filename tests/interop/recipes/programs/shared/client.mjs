@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { connect } from "node:http2";
 import { text } from "node:stream/consumers";
 
-import * as recipe from "../common/recipe.mjs";
+import * as recipe from "../../../common/recipe.mjs";
 import { exchange } from "../senders/http.mjs";
 import { traffic } from "./traffic.mjs";
 

@@ -1,4 +1,4 @@
-"""The JSON lines between a program and the driver. `src/protocols/library.rs` and `server.rs` describe them."""
+"""The JSON lines between a program and `make clients`. Its `protocols/library.rs` and `server.rs` describe them."""
 
 import itertools
 import json
@@ -24,17 +24,19 @@ def say(**line: object) -> None:
 class Call(NamedTuple):
     """What the driver asks of a client."""
 
-    id: int
     url: str
-    mode: str
     method: str
     order: str
-    amount: int
-    header_key: str
-    message_key: str
-    attempt: int
-    deadline_ms: int
-    hedge_url: str
+    id: int = 0
+    mode: str = ""
+    amount: int = 1
+    header_key: str = ""
+    message_key: str = ""
+    attempt: int = 0
+    deadline_ms: int = 0
+    hedge_url: str = ""
+    # If set, it gets the pieces of the answer, and the driver does not.
+    collected: list[str] | None = None
 
     def headers(self) -> dict[str, str]:
         return {"authorization": AUTHORIZATION} | ({"idempotency-key": self.header_key} if self.header_key else {})
@@ -43,7 +45,16 @@ class Call(NamedTuple):
         return self.deadline_ms / 1000 or None
 
     def got(self, piece: str) -> None:
-        say(id=self.id, piece=piece)
+        if self.collected is None:
+            say(id=self.id, piece=piece)
+        else:
+            self.collected.append(piece)
+
+    def text(self, make: Callable[["Call"], object]) -> str:
+        """Makes the call, and returns its whole answer."""
+        pieces: list[str] = []
+        make(self._replace(collected=pieces))
+        return "".join(pieces)
 
 
 class Failure(Exception):
@@ -61,7 +72,7 @@ def run_client(package: str, make: Callable[[Call], str | None]) -> None:
             say(id=call.id, outcome=make(call))
         except Failure as failure:
             say(id=call.id, code=failure.code, message=failure.message)
-        except Exception as error:
+        except Exception as error:  # noqa: BLE001
             say(id=call.id, code=type(error).__name__, message=str(error))
 
     say(name=f"{package} {version(package)}")

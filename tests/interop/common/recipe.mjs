@@ -1,4 +1,4 @@
-// The Node side of the suite: the journal's commands, and the loop of a client program. recipe.py explains them.
+// The Node side of `make recipes`: the journal's commands, and the loop of a client program. recipe.py explains them.
 import { once } from "node:events";
 import { createRequire } from "node:module";
 import { connect } from "node:net";
@@ -6,7 +6,10 @@ import { createInterface } from "node:readline";
 
 export const PORT = Number(process.env.PORT);
 
-/** A `require` for the packages in target/recipes/FOLDER. */
+/** A `require` for the packages of tests/interop/package.json. */
+export const load = createRequire(import.meta.url);
+
+/** The same for those in target/recipes/FOLDER. */
 export const installed = (folder) => createRequire(`${process.env.INSTALLED}/${folder}/`);
 
 async function ask(line) {

@@ -1,4 +1,4 @@
-"""The Python side of the suite: the journal's commands, and the loop of a client program."""
+"""The Python side of `make recipes`: the journal's commands, and the loop of a client program."""
 
 import json
 import os
@@ -9,7 +9,7 @@ import traceback
 from collections.abc import Callable
 from typing import Any
 
-PORT = int(os.environ["PORT"])
+PORT = int(os.environ["PORT"]) if "JOURNAL" in os.environ else 0
 
 
 def _ask(line: str) -> int:

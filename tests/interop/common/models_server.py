@@ -1,11 +1,12 @@
-"""A mock of the chat APIs of OpenAI, Anthropic and Ollama."""
+"""A mock of the chat APIs of OpenAI, Anthropic and Ollama, with their documented answers to overload."""
 
-import itertools
 import json
+import re
 from collections.abc import Iterator
 
-from lines import PIECES, piece
-from mock_api import serve
+import driver
+from lines import AUTHORIZATION, PIECES
+from mock_api import Answer, Request, serve
 
 JSON = "application/json"
 EVENTS = "text/event-stream; charset=utf-8"
@@ -63,16 +64,41 @@ APIS = {
 }
 
 
-def chat(path: str, body: bytes) -> tuple[str, str | Iterator[str]]:
-    whole, media_type, stream = APIS[path]
-    request = json.loads(body)
-    order = request["messages"][0]["content"].split()[0]
-    # The head of the answer waits for the first piece.
-    first = piece(order, 0).result()
-    if not request.get("stream"):
-        return JSON, whole(first)
-    rest = (piece(order, number).result() for number in range(1, PIECES))
-    return media_type, stream(itertools.chain([first], rest))
+def json_answer(value: object, status: int = 200) -> Answer:
+    return Answer(JSON, json.dumps(value), status)
 
 
-serve(chat)
+def error(status: int, kind: str, message: str) -> Answer:
+    return json_answer({"type": "error", "error": {"type": kind, "message": message}}, status)
+
+
+def chat(request: Request) -> Answer:
+    whole, media_type, stream = APIS[request.path]
+    question = json.loads(request.body)
+    try:
+        # The head of the answer waits for the first piece. The last word of a question is its amount.
+        pieces = driver.execute(question["messages"][0]["content"].rsplit(maxsplit=1)[0])
+    except driver.Overloaded:
+        return error(529 if request.path == "/v1/messages" else 503, "overloaded_error", "Overloaded")
+    return Answer(media_type, stream(pieces)) if question.get("stream") else Answer(JSON, whole(next(pieces)))
+
+
+def api(request: Request) -> Answer:
+    if request.headers["Authorization"] != AUTHORIZATION:
+        return error(401, "authentication_error", "invalid API key")
+    # With this header, every path is a write.
+    if item := request.headers["X-Item"]:
+        return json_answer({"id": next(driver.execute(item))})
+    match request.path:
+        case "/v1/models":
+            return json_answer({"object": "list", "data": [{"id": "mock"}], "has_more": False})
+        case "/v1/messages/count_tokens":
+            return json_answer({"input_tokens": 1})
+        case "/v1/audio/transcriptions":
+            [name] = re.findall(rb'filename="(.*?)"', request.body)
+            return json_answer({"text": next(driver.execute(name.decode()))})
+        case _:
+            return chat(request)
+
+
+serve(api)

@@ -1,6 +1,6 @@
-"""MCP's SDK for Python as a client that signs in by OAuth. Each attempt has a new connection and session.
+"""The scenarios for an MCP client that signs in by OAuth. Each attempt has a new connection and session.
 
-mcp_client.py key|no-key auto|legacy
+mcp_scenarios.py key|no-key auto|legacy
 """
 
 import asyncio
@@ -14,7 +14,7 @@ import httpx2
 import recipe
 from mcp import Client
 from mcp.client.auth.extensions.client_credentials import ClientCredentialsOAuthProvider
-from mcp.client.streamable_http import streamable_http_client
+from mcp_client import TIMEOUT, session
 
 SENDS_KEYS, MODE = sys.argv[1] == "key", sys.argv[2]
 
@@ -31,24 +31,20 @@ class NoStorage:
 @contextlib.asynccontextmanager
 async def connect(url: str) -> AsyncIterator[Client]:
     auth = ClientCredentialsOAuthProvider(f"{url}/mcp", NoStorage(), "agent", "made-up", issuer=url)
-    async with (
-        httpx2.AsyncClient(auth=auth, timeout=httpx2.Timeout(30, read=300)) as http,
-        # To end a session would cancel its running tool.
-        Client(streamable_http_client(f"{url}/mcp", http_client=http, terminate_on_close=False), mode=MODE) as client,
-    ):
+    async with httpx2.AsyncClient(auth=auth, timeout=TIMEOUT) as http, session(http, url, MODE) as client:
         yield client
 
 
 async def call(client: Client, tool: str, item: str, intent: str | None = None) -> tuple[bool, str]:
     meta = {"idempotency-key": intent or str(uuid.uuid4())} if SENDS_KEYS else None
-    result = await client.call_tool(tool, {"item": item}, meta=meta)
+    result = await client.call_tool(tool, {"order": item}, meta=meta)
     return result.is_error, result.content[0].text
 
 
 def in_one_session(url: str, *calls: tuple[str, ...]) -> list[tuple[bool, str]]:
     async def run() -> list[tuple[bool, str]]:
         async with connect(url) as client:
-            assert len((await client.list_tools()).tools) == 3
+            assert "book_room" in [tool.name for tool in (await client.list_tools()).tools]
             return [await call(client, *each) for each in calls]
 
     return asyncio.run(run())

@@ -1,10 +1,17 @@
 """The SDK of a model API as a client, with its default retries: models_client.py openai|anthropic|ollama"""
 
+import os
 import ssl
 import sys
 from collections.abc import Callable
 
 from lines import Call, Failure, run_client
+
+# The SDKs get an address and a made-up key, and nothing from the environment.
+for name in [name for name in os.environ if name.startswith(("OPENAI_", "ANTHROPIC_"))]:
+    del os.environ[name]
+
+API_KEY = "customer"
 
 Make = Callable[[Call], str | None]
 
@@ -14,18 +21,20 @@ def question(call: Call) -> dict[str, object]:
     return {"model": "mock", "messages": [{"role": "user", "content": content}]}
 
 
-def use_openai() -> Make:
+def key_header(call: Call) -> dict[str, str]:
+    return {"Idempotency-Key": call.header_key} if call.header_key else {}
+
+
+def use_openai(api_key: str = API_KEY) -> Make:
     import openai
 
-    sdk = openai.OpenAI(api_key="customer")
+    sdk = openai.OpenAI(api_key=api_key)
 
     def make(call: Call) -> str | None:
         completions = sdk.with_options(base_url=f"{call.url}/v1").chat.completions.with_raw_response
         is_stream = call.method == "watch"
         try:
-            raw = completions.create(
-                **question(call), stream=is_stream, extra_headers={"Idempotency-Key": call.header_key}
-            )
+            raw = completions.create(**question(call), stream=is_stream, extra_headers=key_header(call))
         except openai.APIStatusError as error:
             raise Failure(error.status_code, error.body["message"]) from error
         if is_stream:
@@ -38,14 +47,14 @@ def use_openai() -> Make:
     return make
 
 
-def use_anthropic() -> Make:
+def use_anthropic(api_key: str = API_KEY) -> Make:
     import anthropic
 
-    sdk = anthropic.Anthropic(auth_token="customer")
+    sdk = anthropic.Anthropic(api_key=api_key)
 
     def make(call: Call) -> str | None:
         messages = sdk.with_options(base_url=call.url).messages
-        options = question(call) | {"max_tokens": 100, "extra_headers": {"Idempotency-Key": call.header_key}}
+        options = question(call) | {"max_tokens": 100, "extra_headers": key_header(call)}
         try:
             if call.method == "watch":
                 with messages.stream(**options) as stream:
@@ -80,4 +89,5 @@ def use_ollama() -> Make:
     return make
 
 
-run_client(sys.argv[1], {"openai": use_openai, "anthropic": use_anthropic, "ollama": use_ollama}[sys.argv[1]]())
+if __name__ == "__main__":
+    run_client(sys.argv[1], {"openai": use_openai, "anthropic": use_anthropic, "ollama": use_ollama}[sys.argv[1]]())

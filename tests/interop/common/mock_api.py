@@ -3,15 +3,27 @@
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from email.message import Message
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import NamedTuple
 
-from lines import run_server
-
-# From path and body to the media type, and a whole body or its chunks.
-Api = Callable[[str, bytes], tuple[str, str | Iterator[str]]]
+import driver
 
 
-def serve(api: Api) -> None:
+class Request(NamedTuple):
+    path: str
+    headers: Message
+    body: bytes
+
+
+class Answer(NamedTuple):
+    media_type: str
+    # A whole body, or its chunks.
+    body: str | Iterator[str]
+    status: int = 200
+
+
+def serve(api: Callable[[Request], Answer]) -> None:
     class Handler(BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
         disable_nagle_algorithm = True
@@ -22,8 +34,9 @@ def serve(api: Api) -> None:
                 super().handle()
 
         def do_POST(self) -> None:
-            media_type, body = api(self.path, self.rfile.read(int(self.headers["Content-Length"])))
-            self.send_response_only(200)
+            sent = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+            media_type, body, status = api(Request(self.path, self.headers, sent))
+            self.send_response_only(status)
             self.send_header("Content-Type", media_type)
             if isinstance(body, str):
                 self.send_header("Content-Length", str(len(body.encode())))
@@ -36,9 +49,11 @@ def serve(api: Api) -> None:
                 self.wfile.write(b"%x\r\n%s\r\n" % (len(chunk), chunk))
             self.wfile.write(b"0\r\n\r\n")
 
+        do_GET = do_PUT = do_PATCH = do_DELETE = do_POST
+
     class Server(ThreadingHTTPServer):
         request_queue_size = 128
 
-    server = Server(("127.0.0.1", 0), Handler)
+    server = Server(driver.ADDRESS, Handler)
     threading.Thread(target=server.serve_forever, daemon=True).start()
-    run_server(server.server_port)
+    driver.serve_until_ended(server.server_port)

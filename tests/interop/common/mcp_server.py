@@ -1,21 +1,63 @@
-"""MCP's SDK for Python as a server behind OAuth, with an authorization server for client credentials."""
+"""MCP's SDK for Python as a server. For `make recipes` it is behind OAuth, and issues tokens for client credentials."""
 
 import asyncio
-from typing import Any
+import logging
+import socket
+import threading
+from typing import Annotated, Any
 
+import driver
 import recipe
 import uvicorn
 from admission import counting
+from lines import PIECES, piece
 from mcp.server.auth.provider import AccessToken
 from mcp.server.auth.settings import AuthSettings
-from mcp.server.mcpserver import MCPServer
+from mcp.server.mcpserver import Context, Elicit, MCPServer, Resolve
 from mcp.server.mcpserver.exceptions import ToolError
+from pydantic import BaseModel
 from starlette.applications import Starlette
 from starlette.requests import Request
 from starlette.responses import JSONResponse
 from starlette.types import Receive, Scope, Send
 
 TOKEN = "made-up"
+
+
+class Agreement(BaseModel):
+    agreed: bool
+
+
+def ask() -> Elicit[Agreement]:
+    return Elicit("Do you agree?", Agreement)
+
+
+async def pay(order: str, amount: int = 1, idempotency_key: str = "") -> str:
+    if not driver.IS_RECIPE:
+        return await asyncio.wrap_future(piece(order, 0))
+    # `counting` has counted it: a tool cannot answer with the HTTP status of an overload.
+    if order.startswith("busy") and recipe.count(order) == 1:
+        raise ToolError("the calendar is busy, try again")
+    return f"done {recipe.count(order)}"
+
+
+async def watch(order: str, amount: int, context: Context) -> str:
+    for number in range(PIECES - 1):
+        await context.report_progress(number, PIECES, await asyncio.wrap_future(piece(order, number)))
+    return await asyncio.wrap_future(piece(order, PIECES - 1))
+
+
+async def confirm(order: str, amount: int, idempotency_key: str, answer: Annotated[Agreement, Resolve(ask)]) -> str:
+    return await pay(order, amount, idempotency_key)
+
+
+def shop(**settings: Any) -> MCPServer:
+    server = MCPServer("shop", **settings)
+    for name in ("pay", "look", "book_room", "cancel_room"):
+        server.add_tool(pay, name=name)
+    server.add_tool(watch)
+    server.add_tool(confirm)
+    return server
 
 
 class Tokens:
@@ -26,7 +68,7 @@ class Tokens:
 def application(url: str) -> Starlette:
     """The server for clients that know it under this URL, which its OAuth metadata must name."""
     auth = AuthSettings(issuer_url=url, resource_server_url=f"{url}/mcp")
-    server = MCPServer("hotel", token_verifier=Tokens(), auth=auth)
+    server = shop(token_verifier=Tokens(), auth=auth)
 
     @server.custom_route("/.well-known/oauth-authorization-server", ["GET"])
     async def metadata(_: Request) -> JSONResponse:
@@ -37,13 +79,6 @@ def application(url: str) -> Starlette:
     async def token(_: Request) -> JSONResponse:
         return JSONResponse({"access_token": TOKEN, "token_type": "Bearer"})
 
-    def book_room(item: str) -> str:
-        if item.startswith("busy") and recipe.count(item) == 1:
-            raise ToolError("the calendar is busy, try again")
-        return f"done {recipe.count(item)}"
-
-    for name in ("book_room", "cancel_room", "pay"):
-        server.add_tool(book_room, name=name)
     return server.streamable_http_app()
 
 
@@ -69,7 +104,15 @@ async def by_host(scope: Scope, receive: Receive, send: Send) -> None:
 
 def item_of(request: Request, params: dict[str, Any]) -> str | None:
     is_signed_in = request.headers.get("Authorization") == f"Bearer {TOKEN}"
-    return params.get("arguments", {}).get("item") if is_signed_in else None
+    return params.get("arguments", {}).get("order") if is_signed_in else None
 
 
-uvicorn.run(counting(by_host, "/mcp", item_of), host="127.0.0.1", port=recipe.PORT, lifespan="off")
+if driver.IS_RECIPE:
+    config = uvicorn.Config(counting(by_host, "/mcp", item_of), lifespan="off")
+else:
+    # The SDK logs every connection that is cut.
+    logging.disable()
+    config = uvicorn.Config(shop().streamable_http_app())
+listener = socket.create_server(driver.ADDRESS)
+threading.Thread(target=uvicorn.Server(config).run, args=[[listener]], daemon=True).start()
+driver.serve_until_ended(listener.getsockname()[1])

@@ -1,7 +1,6 @@
-"""The SDK of a model API, with its default retries: models_client.py openai|anthropic whole|stream"""
+"""The scenarios for the SDK of a model API: models_scenarios.py openai|anthropic whole|stream"""
 
 import importlib
-import os
 import re
 import sys
 import uuid
@@ -9,63 +8,49 @@ from pathlib import Path
 from typing import Any
 
 import recipe
+from lines import Call, Failure
+from models_client import API_KEY, question, use_anthropic, use_openai
 
-# The SDKs get the address and the made-up key below, and nothing from the environment.
-for name in [name for name in os.environ if name.startswith(("OPENAI_", "ANTHROPIC_"))]:
-    del os.environ[name]
 IS_OPENAI, STREAMS = sys.argv[1] == "openai", sys.argv[2] == "stream"
 sdk = importlib.import_module(sys.argv[1])
 
 
-def connect(url: str, api_key: str = "made-up") -> Any:
+def connect(url: str) -> Any:
     if IS_OPENAI:
-        return sdk.OpenAI(base_url=f"{url}/v1", api_key=api_key)
-    return sdk.Anthropic(base_url=url, api_key=api_key)
+        return sdk.OpenAI(base_url=f"{url}/v1", api_key=API_KEY)
+    return sdk.Anthropic(base_url=url, api_key=API_KEY)
 
 
-def question(item: str) -> dict[str, Any]:
-    return {"model": "mock", "messages": [{"role": "user", "content": item}]}
+def call(url: str, item: str, intent: str = "") -> Call:
+    return Call(url, "watch" if STREAMS else "pay", item, header_key=intent)
 
 
-def ask(client: Any, item: str, intent: str | None) -> str:
-    options = question(item) | {"extra_headers": {"Idempotency-Key": intent} if intent else {}}
-    if IS_OPENAI and STREAMS:
-        chunks = client.chat.completions.create(**options, stream=True)
-        return "".join(chunk.choices[0].delta.content for chunk in chunks)
-    if IS_OPENAI:
-        return client.chat.completions.create(**options).choices[0].message.content
-    if STREAMS:
-        with client.messages.stream(**options, max_tokens=100) as stream:
-            return stream.get_final_text()
-    return client.messages.create(**options, max_tokens=100).content[0].text
+def send(url: str, item: str, intent: str, api_key: str = API_KEY) -> str:
+    return call(url, item, intent).text(use_openai(api_key) if IS_OPENAI else use_anthropic(api_key))
 
 
-def refusal(client: Any, item: str, intent: str) -> tuple[int, Any]:
+def refusal(url: str, item: str, intent: str, api_key: str = API_KEY) -> tuple[str, str]:
     try:
-        answer = ask(client, item, intent)
-    except sdk.APIStatusError as error:
-        return error.status_code, error.body if IS_OPENAI else error.body["error"]
+        answer = send(url, item, intent, api_key)
+    except Failure as failure:
+        return failure.code, failure.message or ""
     raise AssertionError(f"not refused: {answer}")
-
-
-def send(url: str, item: str, intent: str) -> str:
-    return ask(connect(url), item, intent)
 
 
 def ordinary(url: str) -> Any:
     client = connect(url)
     seen = [model.id for model in client.models.list()]
-    seen += [ask(client, "hello", intent) for intent in (None, None, str(uuid.uuid4()))]
+    seen += [send(url, "hello", intent) for intent in ("", "", str(uuid.uuid4()))]
     if not IS_OPENAI:
-        seen.append(client.messages.count_tokens(**question("hello")).input_tokens)
-    return seen, refusal(connect(url, "wrong"), "hello", str(uuid.uuid4()))
+        seen.append(client.messages.count_tokens(**question(call(url, "hello"))).input_tokens)
+    return seen, refusal(url, "hello", str(uuid.uuid4()), "wrong")
 
 
 def key_reused(url: str, **_: str) -> None:
     """The SDK reads the gateway's error as one of its API."""
     send(url, "first question", "reused")
-    status, error = refusal(connect(url), "second question", "reused")
-    assert status == 422 and "key" in error["message"], (status, error)
+    status, message = refusal(url, "second question", "reused")
+    assert status == "422" and "key" in message, (status, message)
     recipe.expect("first question", 1)
     recipe.expect("second question", 0)
 
@@ -96,7 +81,7 @@ def every_path(url: str, **_: str) -> None:
 
 def two_accounts(url: str, **_: str) -> None:
     """One API key and one idempotency key, for two projects or workspaces."""
-    options = question("accounts") | {"extra_headers": {"Idempotency-Key": "accounts"}}
+    options = question(call(url, "accounts")) | {"extra_headers": {"Idempotency-Key": "accounts"}}
     for account in ("one", "two", "one"):
         if IS_OPENAI:
             connect(url).with_options(project=account).chat.completions.create(**options)
