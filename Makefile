@@ -122,10 +122,10 @@ misconfigure: setup-test build
 postgres-failover: setup-test build
 	@$(BUILT)/harness postgres-failover $(FAILOVERS)
 
-# Random faults of gateways, Redis and the upstream, for a minute on each kind of Redis. One run: make chaos
-# SEED=7 SECONDS=30 TOPOLOGY=sentinel. Last line: `chaos: N operations, N faults, 0 twice, 0 lost`.
+# Random faults of gateways, store and upstream, for a minute on each kind of store. One run: make chaos
+# SEED=7 SECONDS=30 TOPOLOGY=postgres ROUTE=receipts. Last line: `chaos: N operations, N faults, 0 twice, 0 lost`.
 chaos: setup-test build
-	@ulimit -Sn 4096 && $(BUILT)/harness chaos seed=$(SEED) seconds=$(SECONDS) topology=$(TOPOLOGY) mistake=$(MISTAKE)
+	@ulimit -Sn 4096 && $(BUILT)/harness chaos seed=$(SEED) seconds=$(SECONDS) topology=$(TOPOLOGY) route=$(ROUTE) mistake=$(MISTAKE)
 
 # The same with one deliberate mistake each; last line: `mistakes caught: 4 of 4`.
 chaos-mistakes: setup-test build

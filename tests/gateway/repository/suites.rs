@@ -1,10 +1,11 @@
-//! The test suites are independent: what two of them need is in `tests/support`.
+//! The test suites are independent: what two of them need is in `tests/support` or `tests/rig`.
 
 use std::path::Path;
 
 use super::{packages, relative};
 
 const SUPPORT: &str = "tests/support";
+const RIG: &str = "tests/rig";
 
 /// Makes damaged inputs for the unit tests of the gateway's crates.
 const FUZZ: &str = "tests/fuzz";
@@ -34,6 +35,8 @@ fn a_dependency_between_suites_is_found() {
     for (user, used, is_allowed) in [
         ("tests/interop/clients", "tests/support", true),
         ("tests/interop/events", "tests/interop/events/yardstick", true),
+        ("tests/interop/receipts", "tests/rig", true),
+        ("tests/support", "tests/rig", false),
         ("tests/bench", "gateway/store", true),
         ("gateway/server", "tests/fuzz", true),
         ("tests/support", "plugins/build", true),
@@ -55,7 +58,9 @@ fn may_use(user: &str, used: &str) -> bool {
         // Otherwise a change of the gateway would rebuild every suite.
         (_, None) => user != SUPPORT || !used.starts_with("gateway/"),
         (None, Some(_)) => used == SUPPORT || used == FUZZ,
-        (Some(own), Some(other)) => own == other || used == SUPPORT,
+        (Some(own), Some(other)) => {
+            own == other || used == SUPPORT || (used == RIG && user != SUPPORT)
+        }
     }
 }
 

@@ -5,7 +5,6 @@ mod compression;
 mod costs;
 mod cuts;
 mod data_loss;
-mod failover;
 mod former_primary;
 mod moving;
 mod outages;

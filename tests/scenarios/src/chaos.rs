@@ -1,4 +1,4 @@
-//! The random run: three gateways on a real Redis, under faults that a seed draws.
+//! The random run: three gateways on a real store, under faults that a seed draws.
 //!
 //! Gateways, the store and the upstream fail at the same time, while the policy is reloaded and an operator
 //! reconciles. Everybody but the gateways keeps the promises that the manual asks for. So an order that runs
@@ -7,8 +7,7 @@
 
 mod book;
 mod clients;
-mod fleet;
-mod journal;
+mod gateways;
 mod judge;
 mod mistake;
 mod operator;
@@ -16,28 +15,24 @@ mod policy;
 mod service;
 mod store;
 
-use std::fs;
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, ensure};
-use futures::FutureExt as _;
-use oncegate_test_support::gateway::beside_us;
+use anyhow::{Result, ensure};
+use oncegate_rig::store::{Setup, Store, Topology};
+use oncegate_rig::{Rig, Verdict};
+use oncegate_test_support::Upstream;
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use tokio::task::spawn_blocking;
 
 use self::book::Book;
-use self::clients::Clients;
-use self::fleet::Fleet;
-use self::journal::Journal;
-pub use self::judge::Verdict;
+use self::gateways::Gateways;
 pub use self::mistake::Mistake;
 use self::operator::Operator;
+pub use self::policy::Operation;
+use self::policy::{Revision, policy};
 use self::service::Service;
-use self::store::Store;
-pub use self::store::Topology;
 
 /// The longest time of faults. The history and the gateways' logs are held in memory.
 pub const DURATION_MAX: Duration = Duration::from_secs(1800);
@@ -51,79 +46,76 @@ pub struct Chaos {
     pub seed: u64,
     /// How long orders and faults go on, at most [`DURATION_MAX`].
     pub duration: Duration,
-    /// The kind of Redis.
+    /// The kind of store.
     pub topology: Topology,
+    /// The route of all orders. By default each order draws one.
+    pub route: Option<Operation>,
     /// A broken promise, with which the run must fail.
     pub mistake: Option<Mistake>,
 }
 
 impl Chaos {
-    /// Fails if the run cannot be played to its end. Unless all is well, it keeps the logs.
+    /// Fails if the run cannot reach its end. Unless all is well, it keeps the logs.
     pub async fn run(self) -> Result<Verdict> {
         ensure!(self.duration <= DURATION_MAX, "a run takes at most {DURATION_MAX:?}");
-        let store = spawn_blocking(move || Store::start(self.topology, &fleet::NAMES)).await?;
-        let journal = Arc::new(Journal::new());
-        let book = Arc::new(Book::new(journal.clone()));
-        let service = Service::start(book.clone(), self.random(0)).await;
-        let fleet = Arc::new(Fleet::new(store.access(), service.url(), self.mistake, book.clone()));
-        let clients = Arc::new(Clients::new(fleet.clone(), book.clone()));
-
-        // The harness panics when a server does not come back. The logs are needed most in that case.
-        let played = AssertUnwindSafe(self.play(store, service, &fleet, &clients, &book));
-        let played = played.catch_unwind().await.unwrap_or_else(|_| Err(anyhow!("a step failed")));
-        let logs = fleet.stop().await;
-        let verdict = played.and_then(|()| {
-            let panicked = logs.iter().find(|(_, log)| log.contains("panicked"));
-            panicked.map_or(Ok(()), |(name, _)| Err(anyhow!("gateway {name} has panicked")))?;
-            Ok(judge::judge(&book.entries(), journal.faults()))
-        });
-        if !verdict.as_ref().is_ok_and(Verdict::is_good) {
-            let name = format!("{}-{}", self.topology, self.seed);
-            let directory = beside_us().with_file_name("chaos").join(name);
-            // Logs of an earlier run with this seed would mislead.
-            drop(fs::remove_dir_all(&directory));
-            fs::create_dir_all(&directory)?;
-            for (name, log) in logs.into_iter().chain([("history".to_owned(), journal.text())]) {
-                fs::write(directory.join(format!("{name}.log")), log)?;
-            }
-            println!("the history and the gateways' logs are in {}", directory.display());
+        let store = self.topology.start(self.setup());
+        let mut access = store.access();
+        if self.mistake == Some(Mistake::NoWait) {
+            access.wait_replicas = 0;
         }
-        verdict
+        let upstream = Upstream::start().await;
+        let policy = policy(&upstream.url(), Revision::FIRST, self.mistake);
+        let rig = Rig::new(access, policy, clients::retries());
+        let folder = format!("chaos/{}-{}", self.topology, self.seed);
+        rig.run(&folder, self.scenario(&rig, store, upstream)).await
     }
 
-    async fn play(
+    async fn scenario(
         self,
-        mut store: Store,
-        mut service: Service,
-        fleet: &Arc<Fleet>,
-        clients: &Arc<Clients>,
-        book: &Arc<Book>,
-    ) -> Result<()> {
-        fleet.start().await;
-        let operator = Operator::new(fleet.clone(), book.clone(), self.mistake)?;
-        let journal = book.journal.clone();
+        rig: &Rig,
+        mut store: Box<dyn Store>,
+        upstream: Upstream,
+    ) -> Result<Verdict> {
+        let book = Arc::new(Book::new(rig.journal.clone()));
+        let gateways = Gateways::start(&rig.fleet, &book, upstream.url(), self.mistake).await;
+        let mut service = Service::new(upstream, book.clone(), self.random(0));
+        let operator = Operator::new(rig.fleet.clone(), book.clone(), self.mistake)?;
+        let (journal, failovers) = (rig.journal.clone(), self.topology.failovers(self.setup()));
         let end = journal.now() + self.duration;
         let faults_of_store = spawn_blocking(move || {
-            store.disturb(&journal, self.random(1), end);
+            store::disturb(&mut *store, failovers, &journal, self.random(1), end);
             store
         });
         let story = async {
             let (orders, store, (), (), ()) = tokio::join!(
-                clients.place_orders(self.random(2), end),
+                clients::place_orders(&rig.clients, &book, self.route, self.random(2), end),
                 faults_of_store,
-                fleet.disturb(self.random(3), end),
-                fleet.keep_reloading(self.random(4), end),
+                gateways.disturb(self.random(3), end),
+                gateways.keep_reloading(self.random(4), end),
                 service.disturb(self.random(5), end),
             );
             let _store = store?;
-            book.journal.note("the faults are over");
+            rig.journal.note("the faults are over");
+            let finish = async {
+                orders.join_all().await;
+                rig.clients.repeat_all().await;
+            };
             // An order without a final answer is the verdict's business.
-            drop(tokio::time::timeout(SETTLING_MAX, clients.finish(orders)).await);
-            Ok(())
+            drop(tokio::time::timeout(SETTLING_MAX, finish).await);
+            anyhow::Ok(())
         };
         tokio::select! {
-            ended = story => ended,
-            failed = operator.keep_reconciling(self.random(6)) => failed,
+            ended = story => ended?,
+            failed = operator.keep_reconciling(self.random(6)) => failed?,
+        }
+        Ok(judge::judge(rig, &book.entries()))
+    }
+
+    /// With PostgreSQL, the server waits for its standby, and not the gateway.
+    fn setup(self) -> Setup {
+        match self.topology == Topology::Postgres && self.mistake == Some(Mistake::NoWait) {
+            true => Setup::Asynchronous,
+            false => Setup::Lossless,
         }
     }
 

@@ -2,27 +2,30 @@
 //!
 //! The upstream crashes with requests in hand, and a gateway dies. The operator settles the unknown
 //! outcomes, finds a gateway with another policy, moves the store, and erases a caller. Clients retry all
-//! the while. The verdict comes from the upstream's book and the clients, never from a gateway.
+//! the while.
 
-pub(crate) mod clients;
 mod operator;
 mod settle;
-mod site;
 pub mod upstream;
 
-use std::collections::HashMap;
-use std::fmt;
+use std::collections::HashSet;
 use std::ops::Range;
-use std::sync::Arc;
+use std::path::PathBuf;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Result, ensure};
-use futures::future::join_all;
+use oncegate_rig::clients::{Retries, Shoppers};
+use oncegate_rig::order::{self, CALLER, Order};
+use oncegate_rig::store::{Setup, Store, Topology};
+use oncegate_rig::tally::{Ending, History, Tally};
+use oncegate_rig::{Rig, Verdict};
+use oncegate_test_support::operator::audit_lines;
+use oncegate_test_support::policy::{OPERATION, PAYMENTS, Policy, Route};
+use oncegate_test_support::wait::{until, within};
+use tempfile::TempDir;
+use tokio::task::JoinSet;
 
-use self::clients::{Clients, Final, Order};
-use self::operator::{ERASING, MOVING, Operator, RUNBOOK, eventually};
-pub use self::site::Topology;
-use self::site::{RETENTION, Servers, Site};
+use self::operator::{ERASING, MOVING, Operator, RUNBOOK};
 use self::upstream::Upstream;
 
 /// The caller whose answers are erased. It has orders in the crash, and none after it.
@@ -30,6 +33,14 @@ const ERASED_CALLER: &str = "account-0";
 const CALLERS: usize = 20;
 /// What the export lacks with [`Drill::has_mistake`]. Ten of them were executed.
 const OMITTED_ORDERS: Range<usize> = 10..30;
+const SHOPPERS: usize = 2;
+/// Between two orders of a shopper.
+const SHOPPING_PAUSE: Duration = Duration::from_millis(200);
+/// The route's `retention` in the right policy.
+const RETENTION: &str = "24h";
+/// Both timeouts are long, so that a busy machine adds no faults of its own.
+const STORE_TIMEOUT: &str = "10s";
+const UPSTREAM_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// The size of a drill.
 #[derive(Clone, Copy, Debug)]
@@ -64,132 +75,118 @@ pub struct Drill {
     pub has_mistake: bool,
 }
 
-/// The result. It prints as the last line of a drill.
-#[derive(Clone, Copy, Debug)]
-pub struct Verdict {
-    unknown: usize,
-    settled: usize,
-    /// Orders that the book has more than once.
-    twice: usize,
-    /// Orders that are not in the book, or whose client has no final answer.
-    lost: usize,
-}
-
-impl Verdict {
-    /// Whether everything was settled, and each order ran exactly once.
-    pub fn is_good(&self) -> bool {
-        self.settled == self.unknown && self.twice == 0 && self.lost == 0
-    }
-}
-
-impl fmt::Display for Verdict {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { unknown, settled, twice, lost } = self;
-        write!(out, "drill: {unknown} unknown, {settled} settled, {twice} twice, {lost} lost")
-    }
-}
-
 impl Drill {
-    /// Plays the day, and prints each command. Fails if a command does not do what its page says.
+    /// Goes through the day, and prints each command. Fails if a command does not do what its page says.
     pub async fn run(self) -> Result<Verdict> {
         let directory = tempfile::tempdir()?;
-        let mut upstream = Upstream::new(directory.path());
-        let clients = Arc::new(Clients::default());
-        let site = Site::new(directory.path(), &upstream.url(), self.size.lease, clients.clone());
-        let operator = Operator::new(directory.path())?;
-        upstream.restart(0).await?;
-        let mut day = Day { drill: self, site, upstream, clients, operator };
-        let verdict = day.play().await;
-        if !verdict.as_ref().is_ok_and(Verdict::is_good) {
-            eprintln!("the gateways' logs are in {}", day.site.save_logs()?.display());
-        }
-        verdict
+        let (upstream, operator) =
+            (Upstream::new(directory.path()), Operator::new(directory.path())?);
+        let store = self.topology.start(Setup::Plain);
+        let retries = Retries {
+            pause_ms: 400..600,
+            give_up_after: 2 * self.size.patience,
+            awaits_settling: true,
+            retries_at_once: 16,
+            ..Retries::default()
+        };
+        let rig = Rig::new(store.access(), self.policy(&upstream, RETENTION), retries);
+        let mut day = Day { drill: self, rig: rig.clone(), store, upstream, operator, directory };
+        rig.run("drill", day.run()).await
+    }
+
+    fn policy(self, upstream: &Upstream, retention: &str) -> Policy {
+        let route = Route::guarded(OPERATION, PAYMENTS)
+            .set("retention", &format!("{retention:?}"))
+            .set("lease", &format!("{:?}", self.size.lease));
+        order::policy(&upstream.url(), UPSTREAM_TIMEOUT, [route])
     }
 }
 
 struct Day {
     drill: Drill,
-    site: Site,
+    rig: Rig,
+    store: Box<dyn Store>,
     upstream: Upstream,
-    clients: Arc<Clients>,
     operator: Operator,
+    directory: TempDir,
 }
 
 impl Day {
-    async fn play(&mut self) -> Result<Verdict> {
+    async fn run(&mut self) -> Result<Verdict> {
         let Drill { size, topology, has_mistake } = self.drill;
         let (unknown, began) = (size.crashes * size.held, SystemTime::now());
-        let kind = match topology {
-            Topology::Standalone => "one Redis",
-            Topology::Cluster => "a Redis Cluster",
-            Topology::Postgres => "PostgreSQL",
-        };
-        println!("== three gateways on {kind}");
-        let old = Servers::start(topology);
-        self.site.use_store(&old)?;
+        println!("== three gateways, store: {topology}");
+        self.upstream.restart(0).await?;
+        self.save_policy("old.toml")?;
         for name in ["a", "b", "c"] {
-            self.site.start(name).await?;
+            self.start(name).await;
         }
-        self.operator.log_in(self.site.gateway("a"));
-        let _retries = self.clients.keep_retrying();
+        self.operator.log_in(&self.rig.fleet.gateway("a"));
         // They follow the orders of the crashes in number, and precede them in time.
-        for number in unknown..unknown + size.held / 10 {
-            self.clients.place(Order::new(number, &caller_of(number))).await;
-        }
+        let successes = (unknown..unknown + size.held / 10).map(|number| order(number, unknown));
+        self.rig.clients.place_all(successes).await;
 
-        let cut = self.crash().await?;
-        let shoppers = self.clients.keep_shopping(unknown + size.held);
+        let (retrying, cut) = self.crash().await?;
+        let shoppers =
+            self.rig.clients.keep_shopping(SHOPPERS, unknown + size.held, SHOPPING_PAUSE);
         println!("== the operator counts, and settles");
         settle::count(&self.operator, unknown, cut, size.patience).await?;
         let omitted = if has_mistake { OMITTED_ORDERS } else { 0..0 };
         let settling = Instant::now();
         let settled = settle::all(&self.operator, &self.upstream, began, omitted).await?;
         println!("settling took {:.1} s", settling.elapsed().as_secs_f64());
-        let audited = self.site.audited_resolutions("a");
+        let audited = self.audited_resolutions("a");
         ensure!(audited == settled, "{settled} were settled, and {audited} audited with a fence");
 
         self.find_another_policy().await?;
-        let new = Servers::start(topology);
-        self.move_store(&new).await?;
-        drop(old);
+        self.move_store(&shoppers).await?;
         shoppers.stop().await;
+        retrying.join_all().await;
         // An order without a final answer is the verdict's business.
-        let is_idle = async || Ok(self.clients.unanswered() == 0);
-        if eventually("the final answers", size.patience, is_idle).await.is_ok() {
+        if self.rig.clients.histories().iter().all(|history| !history.endings.is_empty()) {
             self.erase().await?;
-            println!("== each client repeats its request once more");
-            self.clients.repeat_all(ERASED_CALLER).await?;
+            self.repeat_all().await?;
         }
-        self.judge(unknown, settled)
+        let executed = self.upstream.book()?.into_iter().map(|entry| entry.order);
+        let tally = Tally::of(&self.rig.clients.histories(), executed);
+        let Tally { orders, effects, twice, lost, .. } = tally;
+        let requests: usize = self.rig.clients.statuses().values().sum();
+        println!("{orders} orders, {requests} requests, {effects} executions");
+        let last_line =
+            format!("drill: {unknown} unknown, {settled} settled, {twice} twice, {lost} lost");
+        Ok(Verdict { last_line, is_good: settled == unknown && tally.is_sound(), tally })
     }
 
-    /// Returns how many requests the killed gateway was executing.
-    async fn crash(&mut self) -> Result<usize> {
+    /// Returns the clients, and how many requests the killed gateway was executing.
+    async fn crash(&mut self) -> Result<(JoinSet<()>, usize)> {
+        let Rig { clients, fleet, .. } = &self.rig;
         let Size { crashes, held, patience, .. } = self.drill.size;
-        let mut cut = 0;
+        let (mut retrying, mut cut) = (JoinSet::new(), 0);
         for crash in 0..crashes {
             println!("== the upstream is killed under {held} requests, and has executed half");
             self.upstream.restart(held).await?;
-            let numbers = crash * held..(crash + 1) * held;
-            let orders = numbers.map(|number| order_in_crash(number, crashes * held));
-            let placed: Vec<_> =
-                orders.map(|order| tokio::spawn(self.clients.place(order))).collect();
+            for number in crash * held..(crash + 1) * held {
+                let clients = clients.clone();
+                retrying.spawn(async move { clients.place(&order(number, crashes * held)).await });
+            }
             self.upstream.until_it_holds_all(patience).await?;
             if crash + 1 == crashes {
-                cut = self.clients.waiting_at(self.site.gateway("c").address());
+                cut =
+                    clients.first_attempts().iter().filter(|at| **at == fleet.number("c")).count();
                 println!("== gateway c is killed too, with {cut} executions running");
                 ensure!(cut > 0, "gateway c executes nothing");
-                self.site.kill("c");
+                fleet.remove("c").kill();
             }
             self.upstream.kill();
-            join_all(placed).await.into_iter().collect::<Result<(), _>>()?;
+            let have_failed = async || clients.first_attempts().is_empty().then_some(());
+            until("the requests to fail", have_failed).await;
         }
         let book = self.upstream.book()?;
         let executed = book.iter().filter(|entry| entry.order < crashes * held).count();
         ensure!(2 * executed == crashes * held, "the upstream has executed {executed}, not half");
         self.upstream.restart(0).await?;
-        self.site.start("c").await?;
-        Ok(cut)
+        self.start("c").await;
+        Ok((retrying, cut))
     }
 
     async fn find_another_policy(&self) -> Result<()> {
@@ -201,7 +198,7 @@ impl Day {
             !status.run_quietly().await?.contains(WARNING),
             "equal policies are said to differ"
         );
-        self.site.deploy("b", "1h")?;
+        self.rig.fleet.gateway("b").write(self.drill.policy(&self.upstream, "1h"));
         let said = status.until(patience, |said| said.contains(WARNING)).await?;
         let mut lines = said.lines().skip_while(|line| !line.contains(WARNING));
         let (setting, values) =
@@ -211,30 +208,34 @@ impl Day {
             "the setting or the gateway is not named"
         );
         println!("== gateway b gets the right files again");
-        self.site.deploy("b", RETENTION)?;
+        self.rig.fleet.gateway("b").write(self.drill.policy(&self.upstream, RETENTION));
         status.until(patience, |said| !said.contains(WARNING)).await.map(drop)
     }
 
-    async fn move_store(&mut self, new: &Servers) -> Result<()> {
+    async fn move_store(&mut self, shoppers: &Shoppers) -> Result<()> {
         const COPY: &str = "oncegate store copy --from old.toml --to new.toml";
         let patience = self.drill.size.patience;
         println!("== the store is moved under traffic");
-        self.operator.save("old.toml", &self.site.policy(RETENTION))?;
-        self.site.use_store(new)?;
-        self.operator.save("new.toml", &self.site.policy(RETENTION))?;
+        let _old = std::mem::replace(&mut self.store, self.drill.topology.start(Setup::Plain));
+        self.rig.fleet.use_store(self.store.access());
+        self.save_policy("new.toml")?;
         self.operator.command(MOVING, COPY)?.run().await?;
         for name in ["d", "e", "f"] {
-            self.site.start(name).await?;
-            ensure!(!self.site.gateway(name).is_ready().await, "{name} is ready before the move");
+            self.start(name).await;
+            ensure!(
+                !self.rig.fleet.gateway(name).is_ready().await,
+                "{name} is ready before the move"
+            );
         }
-        self.clients.until_more_answers(patience).await?;
+        shoppers.until_more(2 * SHOPPERS).await;
         let said = self.operator.command(MOVING, &format!("{COPY} --move"))?.run().await?;
         ensure!(!said.contains("warning"), "the move has not waited for running executions");
-        self.clients.until_more_answers(patience).await?;
+        shoppers.until_more(2 * SHOPPERS).await;
         for name in ["a", "b", "c"] {
-            self.site.stop(name).await?;
+            let status = self.rig.fleet.remove(name).terminate().await;
+            ensure!(status.success(), "gateway {name} ended with {status}");
         }
-        self.operator.log_in(self.site.gateway("d"));
+        self.operator.log_in(&self.rig.fleet.gateway("d"));
         settle::until_none_is_left(&self.operator, patience).await
     }
 
@@ -243,10 +244,10 @@ impl Day {
         const APPLY: &str = "oncegate keys erase --config policies/ --scope - --apply --by ana \
                              --note DSR-17 < credential.txt";
         println!("== a caller is erased");
-        let orders = self.clients.orders().into_iter();
-        let answers = orders.filter(|(order, answer)| {
-            order.caller == ERASED_CALLER && matches!(answer, Some(Final::Answer(_)))
-        });
+        let answers =
+            self.rig.clients.histories().into_iter().filter(|it| {
+                is_erased(&it.order) && matches!(it.endings[0], Ending::Served { .. })
+            });
         let expected = format!(": {} answers, 0 kept keys\n", answers.count());
         self.operator.save("credential.txt", &format!("{ERASED_CALLER}\n"))?;
         for command in [COUNT, APPLY] {
@@ -256,34 +257,64 @@ impl Day {
         Ok(())
     }
 
-    fn judge(&self, unknown: usize, settled: usize) -> Result<Verdict> {
-        let (book, orders) = (self.upstream.book()?, self.clients.orders());
-        let mut runs = HashMap::<usize, usize>::new();
-        for entry in &book {
-            *runs.entry(entry.order).or_default() += 1;
+    /// Each order must get the same final answer, or none that is kept if its caller was erased.
+    async fn repeat_all(&self) -> Result<()> {
+        println!("== each client repeats its request once more");
+        within(self.drill.size.patience, "the repeats", self.rig.clients.repeat_all()).await;
+        for History { order, endings, .. } in self.rig.clients.histories() {
+            let is_right = match &endings[..] {
+                [.., last] if is_erased(&order) => *last == Ending::NotKept,
+                [Ending::Served { success, .. }, .., Ending::Served { success: last, .. }] => {
+                    success == last
+                }
+                other => other.first() == other.last(),
+            };
+            ensure!(is_right, "order {} got {endings:?}", order.number);
         }
-        let twice = runs.values().filter(|runs| **runs > 1).count();
-        let lost = orders
-            .iter()
-            .filter(|(order, answer)| answer.is_none() || !runs.contains_key(&order.number));
-        let (requests, executions) = (self.clients.requests(), book.len());
-        println!("{} orders, {requests} requests, {executions} executions", orders.len());
-        Ok(Verdict { unknown, settled, twice, lost: lost.count() })
+        Ok(())
+    }
+
+    async fn start(&self, name: &'static str) {
+        let launch = (self.rig.fleet.launch(name))
+            .env("ONCEGATE_STORE__TIMEOUT", STORE_TIMEOUT)
+            .env("ONCEGATE_ADMIN__AUDIT_LOG", &self.audit_log(name).display().to_string());
+        self.rig.fleet.add(name, launch).await;
+    }
+
+    /// Gives the operator the policy of new gateways: as this file, and in `policies/`.
+    fn save_policy(&self, file: &str) -> Result<()> {
+        let store = format!("[store]\ntimeout = {STORE_TIMEOUT:?}\n");
+        let document = self.rig.fleet.launch("a").document().replace("[store]\n", &store);
+        self.operator.save(file, &document)?;
+        self.operator.save("policies/oncegate.toml", &document)
+    }
+
+    /// How many records have a resolution with a fence and a name in this gateway's audit log.
+    fn audited_resolutions(&self, name: &str) -> usize {
+        let lines = audit_lines(&self.audit_log(name));
+        let resolutions = lines.iter().filter(|line| {
+            line["event"] == "resolve" && line["fence"].is_u64() && line["by"] == "ana"
+        });
+        resolutions.filter_map(|line| line["identity"].as_str()).collect::<HashSet<_>>().len()
+    }
+
+    fn audit_log(&self, name: &str) -> PathBuf {
+        self.directory.path().join(format!("audit-{name}.jsonl"))
     }
 }
 
-/// Two orders in a row have one caller, so each caller has some that were executed and some that were not.
-fn caller_of(number: usize) -> String {
-    format!("account-{}", number / 2 % CALLERS)
+fn is_erased(order: &Order) -> bool {
+    order.request.headers().one(CALLER) == Some(ERASED_CALLER)
 }
 
-/// The upstream executes the even ones. Two odd ones have a key that another caller has got executed: in
+/// In a crash, the upstream executes the even ones. Two odd ones have a key that another caller has got executed: in
 /// the crash, or with success before it.
-fn order_in_crash(number: usize, first_success: usize) -> Order {
-    let order = Order::new(number, &caller_of(number));
-    match number {
-        3 => order.with_key_of(4),
-        5 => order.with_key_of(first_success),
-        _ => order,
-    }
+fn order(number: usize, first_success: usize) -> Order {
+    let key_of = match number {
+        3 => 4,
+        5 => first_success,
+        _ => number,
+    };
+    // Two orders in a row have one caller, so each caller has some that were executed and some that were not.
+    Order::new(number, PAYMENTS, &format!("account-{}", number / 2 % CALLERS), Some(key_of))
 }

@@ -1,17 +1,17 @@
 //! The three databases, each in a temporary directory and asked through its own command-line client.
 
 use std::fs::{self, File};
+use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use oncegate_test_support::Port;
+use oncegate_test_support::postgres::{self, Postgres};
 use oncegate_test_support::process::{Process, Signal};
 use oncegate_test_support::wait::until;
 use tempfile::TempDir;
 
-/// PostgreSQL refuses to run as root; its package brings this user.
-const POSTGRES_USER: &str = "postgres";
 /// The error of a commit that [`Database::refuse_commits`] has refused. SQLite chooses these words.
 pub(crate) const COMMIT_REFUSED: &str = "FOREIGN KEY constraint failed";
 
@@ -32,27 +32,34 @@ pub(crate) enum Isolation {
 
 pub(crate) struct Database {
     // First, so that it stops before its directory is removed.
-    server: Option<Process>,
+    mariadb: Option<Process>,
+    postgres: Option<Postgres>,
     pub(crate) engine: Engine,
     isolation: Isolation,
     directory: TempDir,
-    pub(crate) port: Port,
+    /// Of MariaDB.
+    port: Port,
 }
 
 impl Database {
     pub(crate) async fn start(engine: Engine, isolation: Isolation) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory can be made");
-        let mut database =
-            Self { server: None, engine, isolation, directory, port: Port::reserve() };
+        let mut database = Self {
+            mariadb: None,
+            postgres: None,
+            engine,
+            isolation,
+            directory,
+            port: Port::reserve(),
+        };
         match engine {
             Engine::Postgres => {
-                if is_root() {
-                    let owned = database.directory.path();
-                    output(Command::new("chown").arg(POSTGRES_USER).arg(owned)).expect("chown");
+                let mut settings = vec!["fsync = off", "max_connections = 100"];
+                if isolation == Isolation::Serializable {
+                    settings.push("default_transaction_isolation = serializable");
                 }
-                let mut initdb = postgres_command("initdb");
-                initdb.args(["--no-sync", "--auth=trust", "--username=shop", "-D"]);
-                output(initdb.arg(database.data())).expect("initdb");
+                let server = database.postgres.insert(Postgres::with_settings(&settings));
+                server.sql("CREATE ROLE shop LOGIN SUPERUSER");
             }
             Engine::MariaDb => {
                 // A folder in the data directory is a database.
@@ -66,7 +73,11 @@ impl Database {
         database
     }
 
-    /// A server's data directory, or SQLite's file.
+    pub(crate) fn address(&self) -> SocketAddr {
+        ([127, 0, 0, 1], self.postgres.as_ref().map_or(self.port.number(), Postgres::port)).into()
+    }
+
+    /// MariaDB's data directory, or SQLite's file.
     pub(crate) fn data(&self) -> PathBuf {
         self.directory.path().join("data")
     }
@@ -129,51 +140,37 @@ impl Database {
 
     /// Ends the server without a checkpoint, and waits until it has recovered.
     pub(crate) async fn crash(&mut self) {
-        self.server = None;
+        self.mariadb = None;
+        if let Some(server) = &mut self.postgres {
+            server.kill();
+            server.restart().await;
+        }
         self.until_ready().await;
     }
 
-    /// PostgreSQL does not start while processes of its last run are left, so it is started again.
     async fn until_ready(&mut self) {
         until("the database to take connections", async || {
-            if self.server.as_mut().is_none_or(Process::has_exited) {
-                self.server = self.serve();
+            if self.engine == Engine::MariaDb
+                && self.mariadb.as_mut().is_none_or(Process::has_exited)
+            {
+                self.mariadb = Some(self.start_mariadb());
             }
             self.try_sql("SELECT 1").ok()
         })
         .await;
     }
 
-    /// A killed process loses nothing that the system has, so neither server waits for the disk.
-    fn serve(&self) -> Option<Process> {
-        let port = self.port.number();
-        let is_serializable = self.isolation == Isolation::Serializable;
-        let (command, crash) = match self.engine {
-            Engine::Postgres => {
-                let mut postgres = postgres_command("postgres");
-                postgres.args(["--listen_addresses=127.0.0.1", "--unix_socket_directories="]);
-                postgres.args(["--fsync=off", &format!("--port={port}"), "-D"]).arg(self.data());
-                postgres.args(
-                    is_serializable.then_some("--default_transaction_isolation=serializable"),
-                );
-                (postgres, Signal::SIGQUIT)
-            }
-            Engine::MariaDb => {
-                let mut mariadb = self.mariadbd();
-                mariadb.args([
-                    "--skip-grant-tables",
-                    "--bind-address=127.0.0.1",
-                    "--socket=socket",
-                ]);
-                mariadb.args([&format!("--port={port}"), "--innodb-flush-log-at-trx-commit=2"]);
-                mariadb.args(is_serializable.then_some("--transaction-isolation=SERIALIZABLE"));
-                (mariadb, Signal::SIGKILL)
-            }
-            Engine::Sqlite => return None,
-        };
+    /// A killed process loses nothing that the system has, so the server does not wait for the disk.
+    fn start_mariadb(&self) -> Process {
+        let (mut command, port) = (self.mariadbd(), self.port.number());
+        command.args(["--skip-grant-tables", "--bind-address=127.0.0.1", "--socket=socket"]);
+        command.args([&format!("--port={port}"), "--innodb-flush-log-at-trx-commit=2"]);
+        if self.isolation == Isolation::Serializable {
+            command.arg("--transaction-isolation=SERIALIZABLE");
+        }
         let log = File::create(self.directory.path().join("log")).expect("a log can be written");
-        let server = Process::spawn(&command, crash, [Stdio::null(), Stdio::null(), log.into()]);
-        Some(server.expect("the database can be run"))
+        let stdio = [Stdio::null(), Stdio::null(), log.into()];
+        Process::spawn(&command, Signal::SIGKILL, stdio).expect("the database can be run")
     }
 
     fn mariadbd(&self) -> Command {
@@ -193,12 +190,12 @@ impl Database {
     }
 
     fn client(&self) -> Command {
-        let server = ["--host=127.0.0.1".to_owned(), format!("--port={}", self.port.number())];
-        let mut client = Command::new(program(match self.engine {
-            Engine::Postgres => "psql",
-            Engine::MariaDb => "mariadb",
-            Engine::Sqlite => "sqlite3",
-        }));
+        let server = ["--host=127.0.0.1".to_owned(), format!("--port={}", self.address().port())];
+        let mut client = Command::new(match self.engine {
+            Engine::Postgres => postgres::program("psql"),
+            Engine::MariaDb => program("mariadb"),
+            Engine::Sqlite => program("sqlite3"),
+        });
         match self.engine {
             Engine::Postgres => client.args(server).args(["-XqtAF\t", "-Ushop", "-dpostgres"]),
             Engine::MariaDb => client.arg("--no-defaults").args(server).args(["-NB", "-Dshop"]),
@@ -212,6 +209,7 @@ impl Drop for Database {
     fn drop(&mut self) {
         if std::thread::panicking() {
             let log = fs::read_to_string(self.directory.path().join("log")).unwrap_or_default();
+            let log = self.postgres.as_ref().map_or(log, Postgres::log);
             eprintln!("--- log of {:?}\n{log}", self.engine);
         }
     }
@@ -225,23 +223,10 @@ pub(crate) fn output(command: &mut Command) -> Result<String, String> {
     if output.status.success() { Ok(out.into_owned()) } else { Err(format!("{out}{errors}")) }
 }
 
-fn postgres_command(name: &str) -> Command {
-    if !is_root() {
-        return Command::new(program(name));
-    }
-    let mut command = Command::new("setpriv");
-    command.args(["--reuid", POSTGRES_USER, "--regid", POSTGRES_USER, "--clear-groups"]);
-    // A change of user clears the parent-death signal, so it is set again.
-    command.args(["--pdeathsig", "QUIT", "--"]).arg(program(name)).current_dir("/");
-    command
-}
-
 /// From the `PATH`, or from where Debian has servers.
 fn program(name: &str) -> PathBuf {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
-    let newest = versions.map(|version| version.path().join("bin")).max();
-    let folders = std::env::split_paths(&path).chain(newest).chain(["/usr/sbin".into()]);
+    let folders = std::env::split_paths(&path).chain(["/usr/sbin".into()]);
     let found = folders.map(|folder| folder.join(name)).find(|program| program.is_file());
     found.unwrap_or_else(|| panic!("`{name}` is missing: run `make setup-receipts`"))
 }

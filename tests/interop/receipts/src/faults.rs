@@ -4,22 +4,25 @@
 //! when a few of its orders have an answer, so the others are under way. Its last orders begin after that, so a
 //! fault that lasts until a request has met it always ends.
 
-use std::fs;
 use std::time::Duration;
 
-use oncegate_test_support::gateway::Launch;
+use anyhow::Result;
+use oncegate_rig::clients::{Retries, send};
+use oncegate_rig::store::{Setup, Store};
+use oncegate_rig::tally::{Ending, Success, Tally};
+use oncegate_rig::{Rig, Verdict};
 use oncegate_test_support::proxy::{Cut, FaultProxy, How, Since, Toward};
 use oncegate_test_support::wait::until;
-use oncegate_test_support::{Gateway, Port, Reply, Store, StoreKind, Upstream};
+use oncegate_test_support::{Reply, Request, Upstream};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::clients::{Clients, Ending};
 use crate::database::{COMMIT_REFUSED, Engine};
 use crate::orders;
-use crate::shop::{Shop, installed};
-use crate::tally::Tally;
+use crate::shop::Shop;
 
+/// One order in so many is sent to both gateways at once.
+const TWIN_ONE_IN: usize = 5;
 /// The new orders between two faults.
 const ORDERS_IN_ROUND: usize = 30;
 /// How many of them have an answer before the fault.
@@ -74,119 +77,145 @@ impl Fault {
 pub(crate) const ORDERS_MIN: usize = Fault::ALL.len() * ORDERS_IN_ROUND;
 
 /// The gateways, and what they are connected to.
-struct Fleet {
-    gateways: Vec<Gateway>,
-    ports: [Port; 2],
-    store: Store,
+struct Site {
+    rig: Rig,
+    /// The older one first.
+    gateways: [&'static str; 2],
+    store: Box<dyn Store>,
     shop_proxy: FaultProxy,
     maintenance_page: Upstream,
-    clients: Clients,
     /// How many faults have begun.
     faults: usize,
-    has_receipts: bool,
-    /// The resends and the logs of the gateways that have ended.
+    /// Of the gateways that have ended.
     resends: u64,
-    log: String,
 }
 
-pub(crate) async fn run(shop: &mut Shop, orders: usize, has_receipts: bool) -> Tally {
-    let mut fleet = Fleet::start(shop, has_receipts).await;
-    let clients = fleet.clients.clone();
-    let engine = shop.database.engine;
-    let mut faults = Fault::ALL.into_iter().filter(|fault| fault.applies_to(engine)).cycle();
-    let mut endings = vec![Vec::new(); orders];
-    let mut running = JoinSet::new();
-    let mut answered = Vec::new();
-    for first in (0..orders).step_by(ORDERS_IN_ROUND) {
-        let end = orders.min(first + ORDERS_IN_ROUND);
-        let round = first..first.max(end - PLACED_AFTER_FAULT);
-        for number in answered.drain(..).chain(round.clone()) {
-            running.spawn(clients.clone().place(number));
+pub(crate) async fn run(shop: &mut Shop, orders: usize, has_receipts: bool) -> Result<Verdict> {
+    let maintenance_page = Upstream::start().await;
+    maintenance_page.always(|_| Reply::status(302).header("Location", "/maintenance").closing());
+    let (store, shop_proxy) =
+        (shop.example.store().start(Setup::Plain), FaultProxy::start(shop.address()));
+    let retries = Retries { pause_ms: 150..250, requests_at_once: 16, ..Retries::default() };
+    let rig = Rig::new(store.access(), orders::policy(shop_proxy.address(), has_receipts), retries);
+    let gateways = ["a", "b"];
+    let mut site = Site {
+        rig: rig.clone(),
+        gateways,
+        store,
+        shop_proxy,
+        maintenance_page,
+        faults: 0,
+        resends: 0,
+    };
+    let folder = format!("receipts/{}-gateways", shop.example.name());
+    let scenario = async {
+        rig.fleet.start(&gateways).await;
+        site.place_in_rounds(shop, orders).await;
+        // Now only the receipts know the orders.
+        site.inject(Fault::EmptyStore, shop, || ()).await;
+        let reused = rig.clients.ask(&orders::numbered(shop.example.handlers(), 0, 2)).await;
+        JoinSet::from_iter((0..orders).map(|number| place(&rig, shop, number))).join_all().await;
+
+        let mut tally = count(&rig, shop);
+        if !matches!(reused, Some(Ending::Failed(422, _))) {
+            println!("LOST another order under the key of order 0: {reused:?}");
+            tally.lost += 1;
         }
-        let mut awaited = ANSWERED_BEFORE_FAULT.min(round.len());
-        while awaited > 0 {
-            let done = running.join_next().await.expect("an order is under way");
-            let (number, ending) = done.expect("a client does not panic");
-            if endings[number].is_empty() {
-                answered.push(number);
-                awaited -= usize::from(round.contains(&number));
+        let resends = site.resends + site.resends_of("a").await + site.resends_of("b").await;
+        println!(
+            "  {}: {} faults, {resends} resends, {} throttled, {} redirected",
+            shop.example.store(),
+            site.faults,
+            site.throttled(),
+            site.maintenance_page.runs()
+        );
+        Ok(Verdict { last_line: line(tally), is_good: tally.is_sound(), tally })
+    };
+    rig.run(&folder, scenario).await
+}
+
+pub(crate) fn line(Tally { orders, effects, twice, lost, unknown }: Tally) -> String {
+    format!("{orders} orders, {effects} effects, {twice} twice, {lost} lost, {unknown} unknown")
+}
+
+/// Places or repeats an order, and returns its number.
+fn place(rig: &Rig, shop: &Shop, number: usize) -> impl Future<Output = usize> + use<> {
+    let (clients, order) =
+        (rig.clients.clone(), orders::numbered(shop.example.handlers(), number, 1));
+    async move {
+        match number.is_multiple_of(TWIN_ONE_IN) {
+            true => clients.place_twins(&order).await,
+            false => clients.place(&order).await,
+        }
+        number
+    }
+}
+
+/// Body and `Location` of each answer must name a row of its order.
+fn count(rig: &Rig, shop: &Shop) -> Tally {
+    let rows = shop.database.sql("SELECT reference, id FROM orders");
+    let (mut tally, histories) = (Tally::default(), rig.clients.histories());
+    let mut ids = vec![Vec::<u64>::new(); histories.len()];
+    for (order, id) in rows.lines().map(|row| row.split_once('\t').expect("two columns")) {
+        ids[order.parse::<usize>().expect("an order")].push(id.parse().expect("the id of a row"));
+    }
+    for (history, ids) in histories.iter().zip(ids) {
+        tally.count(history, ids.len(), 1, |Success { body, location }| {
+            ids.iter().any(|id| body["order"] == *id && *location == Some(format!("/orders/{id}")))
+        });
+    }
+    tally
+}
+
+impl Site {
+    async fn place_in_rounds(&mut self, shop: &mut Shop, orders: usize) {
+        let engine = shop.database.engine;
+        let mut faults = Fault::ALL.into_iter().filter(|fault| fault.applies_to(engine)).cycle();
+        let (mut running, mut answered, mut is_new) =
+            (JoinSet::new(), Vec::new(), vec![true; orders]);
+        for first in (0..orders).step_by(ORDERS_IN_ROUND) {
+            let end = orders.min(first + ORDERS_IN_ROUND);
+            let round = first..first.max(end - PLACED_AFTER_FAULT);
+            for number in answered.drain(..).chain(round.clone()) {
+                running.spawn(place(&self.rig, shop, number));
             }
-            endings[number].extend(ending);
-        }
-        let place_last = || {
-            for number in round.end..end {
-                running.spawn(clients.clone().place(number));
+            let mut awaited = ANSWERED_BEFORE_FAULT.min(round.len());
+            while awaited > 0 {
+                let done = running.join_next().await.expect("an order is under way");
+                let number = done.expect("a client does not panic");
+                if std::mem::take(&mut is_new[number]) {
+                    answered.push(number);
+                    awaited -= usize::from(round.contains(&number));
+                }
             }
-        };
-        fleet.inject(faults.next().expect("the faults repeat"), shop, place_last).await;
-    }
-    collect(running, &mut endings).await;
-
-    // Now only the receipts know the orders.
-    fleet.inject(Fault::EmptyStore, shop, || ()).await;
-    let reused = clients.reuse_key(0).await;
-    collect((0..orders).map(|number| clients.clone().place(number)).collect(), &mut endings).await;
-    if reused != Ending::Reused {
-        endings[0].push(Ending::Failed(format!("another order under its key: {reused:?}")));
-    }
-
-    while !fleet.gateways.is_empty() {
-        fleet.kill_oldest().await;
-    }
-    let log = installed().join(format!("{}-gateways.log", shop.example.name()));
-    fs::write(log, &fleet.log).expect("a log can be written");
-    println!(
-        "  {:?}: {} faults, {} resends, {} throttled, {} redirected",
-        shop.example.store(),
-        fleet.faults,
-        fleet.resends,
-        clients.throttled(),
-        fleet.maintenance_page.runs()
-    );
-    Tally::count(&endings, &shop.database.sql("SELECT reference, id FROM orders"))
-}
-
-async fn collect(running: JoinSet<(usize, Vec<Ending>)>, endings: &mut [Vec<Ending>]) {
-    for (number, ending) in running.join_all().await {
-        endings[number].extend(ending);
-    }
-}
-
-impl Fleet {
-    async fn start(shop: &Shop, has_receipts: bool) -> Self {
-        let maintenance_page = Upstream::start().await;
-        maintenance_page
-            .always(|_| Reply::status(302).header("Location", "/maintenance").closing());
-        let ports = [Port::reserve(), Port::reserve()];
-        let mut fleet = Self {
-            gateways: Vec::new(),
-            clients: Clients::new(ports.each_ref().map(Port::address), shop.example.handlers()),
-            ports,
-            maintenance_page,
-            faults: 0,
-            store: Store::start(shop.example.store()),
-            shop_proxy: FaultProxy::start(shop.address()),
-            has_receipts,
-            resends: 0,
-            log: String::new(),
-        };
-        for address in fleet.ports.each_ref().map(Port::address) {
-            fleet.start_gateway(address).await;
+            let last: Vec<_> = (round.end..end).map(|it| place(&self.rig, shop, it)).collect();
+            let place_last = || last.into_iter().for_each(|order| drop(running.spawn(order)));
+            self.inject(faults.next().expect("the faults repeat"), shop, place_last).await;
         }
-        fleet
+        running.join_all().await;
     }
 
-    async fn start_gateway(&mut self, address: std::net::SocketAddr) {
-        let policy = orders::policy(self.shop_proxy.address(), self.has_receipts);
-        let policy = format!("{policy}\n[listener]\naddress = \"{address}\"\n");
-        self.gateways.push(Launch::new(&self.store, policy).start().await);
+    async fn resends_of(&self, gateway: &str) -> u64 {
+        self.rig.fleet.gateway(gateway).metrics().await.sum("oncegate_resends_total", &[])
     }
 
-    async fn kill_oldest(&mut self) {
-        let gateway = self.gateways.remove(0);
-        self.resends += gateway.metrics().await.sum("oncegate_resends_total", &[]);
-        self.log.push_str(&gateway.log());
-        gateway.kill();
+    fn throttled(&self) -> usize {
+        self.rig.clients.statuses().remove(&Some(429)).unwrap_or_default()
+    }
+
+    /// A caller without an account omits the last slash, and tries a path that no handler has.
+    async fn send_wrong_paths(&self, handler: &str) {
+        for (path, name) in
+            [&format!("/orders/{handler}"), "/orders/nothing/"].into_iter().zip(self.gateways)
+        {
+            let request = Request::post(path).header("Authorization", "nobody");
+            let request = request.key(format!("{}{path}", self.faults)).json("{}");
+            until("the shop to redirect or refuse a wrong path", async || {
+                let answer = send(self.rig.fleet.gateway(name).address(), &request).await.ok()?;
+                matches!(answer.status, 301 | 307 | 404).then_some(())
+            })
+            .await;
+        }
     }
 
     /// `place_last` places the orders that are sure to meet the fault.
@@ -212,7 +241,7 @@ impl Fleet {
             }
             Fault::LoseCommitReply => Some(shop.database_proxy.cuts()),
             Fault::LoseAnswer => Some(self.shop_proxy.cuts()),
-            Fault::Throttle => Some(self.clients.throttled()),
+            Fault::Throttle => Some(self.throttled()),
             Fault::Maintenance => Some(self.maintenance_page.runs()),
             Fault::KillShop
             | Fault::KillGateway
@@ -241,19 +270,17 @@ impl Fleet {
 
     async fn begin(&mut self, fault: Fault, shop: &mut Shop) {
         self.faults += 1;
+        self.rig.journal.fault(&format!("{fault:?}"), self.faults);
         let cut = |toward, mark| Cut { toward, after: 0, how: How::Reset, from: Since::next(mark) };
         match fault {
             Fault::KillShop => shop.restart().await,
             Fault::KillGateway => {
-                let address = self.gateways[0].address();
-                self.kill_oldest().await;
-                self.start_gateway(address).await;
+                self.resends += self.resends_of(self.gateways[0]).await;
+                self.rig.fleet.restart(self.gateways[0]).await;
+                self.gateways.reverse();
             }
             Fault::BreakTransactions => shop.database.break_transactions(),
-            Fault::EmptyStore if shop.example.store() == StoreKind::Postgres => {
-                self.store.postgres().sql("TRUNCATE oncegate_store");
-            }
-            Fault::EmptyStore => drop(self.store.cli(&["FLUSHALL"])),
+            Fault::EmptyStore => self.store.empty(),
             Fault::LoseCommitReply => shop.database_proxy.arm(cut(Toward::Client, "COMMIT")),
             Fault::LoseAnswer => self.shop_proxy.arm(cut(Toward::Client, "POST /orders")),
             Fault::CrashDatabase => shop.database.crash().await,
@@ -266,7 +293,7 @@ impl Fleet {
                 self.shop_proxy.redirect(self.maintenance_page.address());
                 self.shop_proxy.end_all(How::Reset);
             }
-            Fault::WrongPaths => self.clients.send_wrong_paths(&self.faults.to_string()).await,
+            Fault::WrongPaths => self.send_wrong_paths(shop.example.handlers()[0]).await,
         }
     }
 }

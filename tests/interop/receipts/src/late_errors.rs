@@ -2,6 +2,7 @@
 //!
 //! With a receipt, the retry has no second effect. Each case also runs without one, to show that it would.
 
+use oncegate_rig::clients::send;
 use oncegate_test_support::nginx::Nginx;
 use oncegate_test_support::wait::patiently;
 use oncegate_test_support::{Gateway, Reply, Store, StoreKind, Upstream};
@@ -31,8 +32,8 @@ pub(crate) async fn run(shop: &Shop) -> Result<String, String> {
         (Case::AxiosBeforeCommit, 429, 1),
         (Case::NginxErrorPage, 503, TRIES),
     ] {
-        let (statuses, effects) = play(shop, case, true).await;
-        let (_, without) = play(shop, case, false).await;
+        let (statuses, effects) = run_case(shop, case, true).await;
+        let (_, without) = run_case(shop, case, false).await;
         let line =
             format!("{case:?}: {statuses:?}; effects: {effects}, without receipts {without}");
         let has_recovered = statuses.first() == Some(&refusal) && statuses.last() == Some(&201);
@@ -45,7 +46,7 @@ pub(crate) async fn run(shop: &Shop) -> Result<String, String> {
 }
 
 /// Returns the statuses that the client got, and the number of effects.
-async fn play(shop: &Shop, case: Case, has_receipts: bool) -> (Vec<u16>, usize) {
+async fn run_case(shop: &Shop, case: Case, has_receipts: bool) -> (Vec<u16>, usize) {
     let reference = format!("{case:?}-{has_receipts}");
     let mail = Upstream::start().await;
     (1..TRIES).for_each(|_| mail.next(Reply::status(429)));
@@ -61,7 +62,7 @@ async fn play(shop: &Shop, case: Case, has_receipts: bool) -> (Vec<u16>, usize) 
     let request = orders::request("returns", "alice", &reference, &order);
     let mut statuses = Vec::new();
     for _ in 0..TRIES {
-        let answer = patiently("an answer", orders::send(gateway.address(), &request)).await;
+        let answer = patiently("an answer", send(gateway.address(), &request)).await;
         statuses.push(answer.expect("the gateway answers").status);
     }
     // The lock waits for the transactions that are still open.

@@ -3,7 +3,6 @@
 //! Each example gets orders under faults, then the conformance kit, refusals and its jobs. Effects are
 //! counted in the database. Arguments are `NAME=VALUE`; an empty value is the default.
 
-mod clients;
 mod conformance;
 mod database;
 mod faults;
@@ -12,14 +11,14 @@ mod jobs;
 mod late_errors;
 mod orders;
 mod shop;
-mod tally;
 
 use std::process::ExitCode;
+
+use oncegate_rig::tally::Tally;
 
 use crate::database::Isolation;
 use crate::faults::ORDERS_MIN;
 use crate::shop::{Example, Shop};
-use crate::tally::Tally;
 
 const ORDERS: usize = 2_000;
 
@@ -32,21 +31,21 @@ struct Options {
 }
 
 #[tokio::main]
-async fn main() -> ExitCode {
+async fn main() -> anyhow::Result<ExitCode> {
     let Some(options) = options(std::env::args().skip(1)) else {
         eprintln!(
             "usage: receipts [orders=NUMBER, at least {ORDERS_MIN}] [example=django|fastapi|express|go] \
              [isolation=serializable] [mistake=no-receipts]"
         );
-        return ExitCode::from(2);
+        return Ok(ExitCode::from(2));
     };
     let (mut total, mut failed_checks) = (Tally::default(), 0);
     for example in options.examples {
         println!("{}", example.name());
         let mut shop = Shop::start(example, options.isolation).await;
-        let tally = faults::run(&mut shop, options.orders, options.has_receipts).await;
-        println!("  {tally}");
-        total += tally;
+        let verdict = faults::run(&mut shop, options.orders, options.has_receipts).await?;
+        println!("  {}", verdict.last_line);
+        total += verdict.tally;
         if !options.has_receipts {
             continue;
         }
@@ -73,12 +72,13 @@ async fn main() -> ExitCode {
             println!("  {}", check.unwrap_or_else(|failure| format!("FAILED: {failure}")));
         }
     }
+    let line = faults::line(total);
     if failed_checks > 0 {
-        println!("receipts: {total}; {failed_checks} checks failed");
+        println!("receipts: {line}; {failed_checks} checks failed");
     } else {
-        println!("receipts: {total}");
+        println!("receipts: {line}");
     }
-    if total.is_sound() && failed_checks == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    Ok(if total.is_sound() && failed_checks == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 fn options(arguments: impl Iterator<Item = String>) -> Option<Options> {

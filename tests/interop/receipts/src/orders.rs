@@ -1,9 +1,9 @@
 //! The policy of the shop's gateways, and the request that places an order.
 
-use std::io;
 use std::net::SocketAddr;
 
-use oncegate_test_support::{Answer, Connection, Request};
+use oncegate_rig::order::Order;
+use oncegate_test_support::Request;
 use serde_json::{Value, json};
 
 pub(crate) const RECEIPT: &str = "Idempotency-Receipt";
@@ -54,9 +54,10 @@ pub(crate) fn receipt_id(reference: &str) -> String {
     format!("{reference:32}").bytes().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Sends the request once, on a new connection.
-pub(crate) async fn send(server: SocketAddr, request: &Request) -> io::Result<Answer> {
-    let mut connection = Connection::try_to(server).await?;
-    connection.send(request).await?;
-    connection.answer(request.method()).await
+/// Two callers share each key. The delay keeps transactions open, so that faults meet them.
+pub(crate) fn numbered(handlers: &[&str], number: usize, amount: u32) -> Order {
+    let (caller, handler) = (["alice", "bob"][number % 2], handlers[number / 2 % handlers.len()]);
+    let order =
+        json!({ "reference": number.to_string(), "amount": amount, "delay_ms": number % 11 });
+    Order { number, request: request(handler, caller, &format!("key-{}", number / 2), &order) }
 }

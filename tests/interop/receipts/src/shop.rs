@@ -14,14 +14,15 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
+use oncegate_rig::clients::send;
+use oncegate_rig::store::Topology;
 use oncegate_test_support::process::{Process, Signal};
 use oncegate_test_support::proxy::FaultProxy;
 use oncegate_test_support::sources::repository;
 use oncegate_test_support::wait::{patiently, until};
-use oncegate_test_support::{Answer, Connection, Port, Request, StoreKind};
+use oncegate_test_support::{Answer, Connection, Port, Request};
 
 use crate::database::{Database, Engine, Isolation, output};
-use crate::orders;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Example {
@@ -70,10 +71,10 @@ impl Example {
     }
 
     /// The store of its gateways.
-    pub(crate) fn store(self) -> StoreKind {
+    pub(crate) fn store(self) -> Topology {
         match self {
-            Self::Django | Self::Express => StoreKind::Redis,
-            Self::FastApi | Self::Go => StoreKind::Postgres,
+            Self::Django | Self::Express => Topology::Standalone,
+            Self::FastApi | Self::Go => Topology::Postgres,
         }
     }
 
@@ -100,7 +101,7 @@ pub(crate) struct Shop {
 impl Shop {
     pub(crate) async fn start(example: Example, isolation: Isolation) -> Self {
         let database = Database::start(example.engine(), isolation).await;
-        let database_proxy = FaultProxy::start(database.port.address());
+        let database_proxy = FaultProxy::start(database.address());
         let mut shop = Self {
             process: None,
             example,
@@ -135,7 +136,7 @@ impl Shop {
 
     /// Sends a request to the shop itself.
     pub(crate) async fn ask(&self, request: &Request) -> Result<Answer, String> {
-        let answer = patiently("the shop's answer", orders::send(self.address(), request)).await;
+        let answer = patiently("the shop's answer", send(self.address(), request)).await;
         answer.map_err(|error| format!("{}: {error}", request.target()))
     }
 
@@ -203,7 +204,7 @@ pub(crate) fn programs() -> PathBuf {
 }
 
 /// Where `tests/setup.sh receipts` installs the shops' packages. Their logs go there too.
-pub(crate) fn installed() -> PathBuf {
+fn installed() -> PathBuf {
     let folder = repository().join("target/receipts");
     fs::create_dir_all(&folder).expect("a folder can be made");
     folder

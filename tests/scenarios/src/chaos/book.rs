@@ -1,16 +1,17 @@
-//! What really happened to each order: its executions at the upstream, and whether its client was served.
+//! What really happened to each order: its executions at the upstream.
 //!
 //! A commit is a point in time that probes and exports compare with the clock, not the work of a timer. It
 //! is computed from a moment that is known to be no later than the gateway's departure. So a busy machine
 //! cannot make the upstream commit later than `probe.after` promises.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
-use super::journal::Journal;
+use oncegate_rig::journal::Journal;
+use parking_lot::Mutex;
+
 use super::policy::{Operation, UPSTREAM_TIMEOUT};
-use crate::drill::clients::Order;
 
 /// What the upstream does with the first request of an order. It executes and answers all later ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,16 +60,30 @@ impl Execution {
     }
 }
 
+/// A request that the upstream has read.
+#[derive(Default)]
+pub(super) struct Arrival {
+    pub(super) order: usize,
+    pub(super) gateway: usize,
+    pub(super) sent: Duration,
+    pub(super) key: String,
+    pub(super) receipt: Option<String>,
+}
+
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
-    pub(super) order: Order,
+    pub(super) number: usize,
     pub(super) operation: Operation,
     pub(super) fate: Fate,
-    pub(super) has_arrived: bool,
+    /// As the upstream got it, once a request has arrived.
+    pub(super) key: Option<String>,
+    /// What its execution has stored.
+    receipt: Option<String>,
+    pub(super) was_receipt_found: bool,
     /// In the order of their arrival.
     pub(super) executions: Vec<Execution>,
-    /// Whether the client is still without a final answer to the order, or to a repeat of it.
-    pub(super) is_waiting: bool,
+    /// When its caller began another write. After that, `only_consecutive` lets the order run once more.
+    pub(super) followed: Option<Duration>,
 }
 
 impl Entry {
@@ -96,32 +111,45 @@ impl Book {
         Self { journal, state: Mutex::default() }
     }
 
-    pub(super) fn add(&self, caller: &str, operation: Operation, fate: Fate) -> Order {
-        let entries = &mut self.state().entries;
-        let order = Order::new(entries.len(), caller);
-        self.journal.note(format_args!("order {}: {operation:?}, {fate:?}", order.number));
+    /// Returns the number of the new order.
+    pub(super) fn add(&self, operation: Operation, fate: Fate) -> usize {
+        let entries = &mut self.state.lock().entries;
+        let number = entries.len();
+        self.journal.note(format_args!("order {number}: {operation:?}, {fate:?}"));
         entries.push(Entry {
-            order: order.clone(),
+            number,
             operation,
             fate,
-            has_arrived: false,
+            key: None,
+            receipt: None,
+            was_receipt_found: false,
             executions: Vec::new(),
-            is_waiting: true,
+            followed: None,
         });
-        order
+        number
     }
 
-    pub(super) fn set_waiting(&self, order: usize, is_waiting: bool) {
-        self.state().entries[order].is_waiting = is_waiting;
+    pub(super) fn follow(&self, order: usize, by: usize) {
+        self.state.lock().entries[order].followed = Some(self.journal.now());
+        self.journal.note(format_args!("order {order}: its caller goes on with order {by}"));
     }
 
-    /// Enters a request that the upstream has read, and returns what it does with it. The upstream does not
-    /// look at earlier keys: only the gateways prevent a second execution.
-    pub(super) fn arrive(&self, order: usize, gateway: usize, sent: Duration) -> Fate {
-        let State { entries, deaths, .. } = &mut *self.state();
+    /// Enters a request, and returns what the upstream does with it. It does not look at earlier keys: only the
+    /// gateways and their receipts prevent a second execution.
+    pub(super) fn arrive(&self, Arrival { order, gateway, sent, key, receipt }: Arrival) -> Fate {
+        let State { entries, deaths, .. } = &mut *self.state.lock();
         let (entry, arrived) = (&mut entries[order], self.journal.now());
-        let fate = if entry.has_arrived { Fate::Answers(Duration::ZERO) } else { entry.fate };
-        entry.has_arrived = true;
+        if receipt.is_some() && receipt == entry.receipt {
+            entry.was_receipt_found = true;
+            self.journal.note(format_args!("order {order}: receipt found, for #{gateway}"));
+            // A twin waits for the commit.
+            return Fate::Answers(entry.executions[0].commits.saturating_sub(arrived));
+        }
+        let fate = if entry.key.replace(key).is_some() {
+            Fate::Answers(Duration::ZERO)
+        } else {
+            entry.fate
+        };
         let (commits, lag) = match fate {
             Fate::Answers(_) => (arrived, None),
             Fate::Refuses | Fate::Fails { lag: None, .. } => {
@@ -141,13 +169,14 @@ impl Book {
             execution.shorten(*party, *died);
         }
         entry.executions.push(execution);
-        self.journal.note(format_args!("order {order}: EXECUTED, for #{gateway}"));
+        entry.receipt = receipt;
+        self.journal.note(format_args!("order {order}: EXECUTED, {execution:.2?}"));
         fate
     }
 
     /// Call it before the connections close. The lag of their requests counts from now at the latest.
     pub(super) fn dies(&self, party: Party) {
-        let (mut state, now) = (self.state(), self.journal.now());
+        let (mut state, now) = (self.state.lock(), self.journal.now());
         state.deaths.insert(party, now);
         for execution in state.entries.iter_mut().flat_map(|entry| &mut entry.executions) {
             execution.shorten(party, now);
@@ -155,28 +184,24 @@ impl Book {
     }
 
     pub(super) fn upstream_is_back(&self) {
-        self.state().deaths.remove(&Party::Upstream);
+        self.state.lock().deaths.remove(&Party::Upstream);
     }
 
     /// Call it when every gateway has this revision.
     pub(super) fn retire_probes_before(&self, revision: usize) {
-        self.state().revision_min = revision;
+        self.state.lock().revision_min = revision;
     }
 
-    /// The number of the order with this key, and whether a probe of this revision finds it now.
+    /// The number of the order that came with this key, and whether a probe of this revision finds it now.
     pub(super) fn look_up(&self, revision: usize, key: &str) -> Option<(usize, bool)> {
-        let state = self.state();
-        let entry = state.entries.iter().rfind(|entry| entry.order.key == key)?;
+        let state = self.state.lock();
+        let entry = state.entries.iter().rfind(|entry| entry.key.as_deref() == Some(key))?;
         let is_found = revision >= state.revision_min && entry.is_committed(self.journal.now());
-        Some((entry.order.number, is_found))
+        Some((entry.number, is_found))
     }
 
     pub(super) fn entries(&self) -> Vec<Entry> {
-        self.state().entries.clone()
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("nothing panics under this lock")
+        self.state.lock().entries.clone()
     }
 }
 
@@ -186,17 +211,17 @@ mod tests {
 
     #[test]
     fn a_request_commits_within_its_lag_after_its_gateway_has_died() {
-        let book = Book::new(Arc::new(Journal::new()));
+        let book = Book::new(Arc::default());
         let lag = Duration::from_secs(1);
         for _ in 0..3 {
-            book.add("a", Operation::Probed, Fate::Fails { how: Failure::Hangs, lag: Some(lag) });
+            book.add(Operation::Probed, Fate::Fails { how: Failure::Hangs, lag: Some(lag) });
         }
         let sent = Duration::from_secs(3600);
-        book.arrive(0, 7, sent);
+        book.arrive(Arrival { order: 0, gateway: 7, sent, ..Arrival::default() });
         book.dies(Party::Gateway(7));
         let died = book.journal.now();
-        book.arrive(1, 7, sent);
-        book.arrive(2, 8, sent);
+        book.arrive(Arrival { order: 1, gateway: 7, sent, ..Arrival::default() });
+        book.arrive(Arrival { order: 2, gateway: 8, sent, ..Arrival::default() });
         let commits: Vec<_> = book.entries().iter().map(|it| it.executions[0].commits).collect();
         assert!(commits[0] <= died + lag && commits[1] <= died + lag, "{commits:?}");
         assert_eq!(commits[2], sent + UPSTREAM_TIMEOUT + lag);

@@ -11,7 +11,7 @@ pub enum Mistake {
     ShortExport,
     /// The export has requests that arrived and were not executed. Orders are lost.
     PaddedExport,
-    /// The gateways do not wait for replicas. Orders run twice after a failover, which one server does not have.
+    /// Nobody waits for replicas. Orders run twice after a failover, which one Redis does not have.
     NoWait,
 }
 

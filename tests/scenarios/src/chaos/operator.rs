@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use anyhow::Result;
+use oncegate_rig::fleet::Fleet;
 use oncegate_test_support::gateway::binary;
 use oncegate_test_support::operator::{self, CommandOutput};
 use rand::RngExt as _;
@@ -15,7 +16,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use super::book::{Book, Entry, Fate};
-use super::fleet::Fleet;
+use super::gateways::NAMES;
 use super::mistake::Mistake;
 use super::policy::Operation;
 
@@ -48,7 +49,7 @@ impl Operator {
     pub(super) async fn keep_reconciling(&self, mut random: StdRng) -> Result<()> {
         for operation in ROUND.into_iter().cycle() {
             sleep(Duration::from_millis(random.random_range(500..3_000))).await;
-            let gateway = self.fleet.any(&mut random);
+            let gateway = self.fleet.pick(random.random_range(0..NAMES.len())).expect("one runs");
             let mut command = self.export(operation)?;
             command.args(["--admin", &gateway.admin.to_string()]);
             let CommandOutput { code, out, err } =
@@ -71,13 +72,13 @@ impl Operator {
             None | Some(Mistake::ShortAfter | Mistake::NoWait) => entry.is_committed(now),
             Some(Mistake::ShortExport) => entry.executions.iter().any(|it| it.lag.is_none()),
             Some(Mistake::PaddedExport) => match entry.fate {
-                Fate::Fails { .. } => entry.has_arrived,
+                Fate::Fails { .. } => entry.key.is_some(),
                 Fate::Answers(_) | Fate::Refuses => entry.is_committed(now),
             },
         };
         let entries = self.book.entries().into_iter();
         let rows: Vec<String> = (entries.filter(|it| it.operation == operation && is_listed(it)))
-            .map(|Entry { order, .. }| format!("{},{}\n", order.number, order.key))
+            .filter_map(|Entry { number, key, .. }| Some(format!("{number},{}\n", key?)))
             .collect();
         let file = self.directory.path().join("executed.csv");
         fs::write(&file, format!("order,idempotency_key\n{}", rows.concat()))?;
@@ -85,7 +86,7 @@ impl Operator {
         let [since, until] =
             [self.since, until].map(|time| humantime::format_rfc3339_millis(time).to_string());
         let mut command = Command::new(binary());
-        command.args(["keys", "reconcile"]).arg(file).args(["--operation", operation.name()]);
+        command.args(["keys", "reconcile"]).arg(file).args(["--operation", &operation.to_string()]);
         command.args(["--others-never-happened", "--since", &since, "--until", &until]);
         command.args(["--expect-keys", &rows.len().to_string(), "--apply", "--by", "ana"]);
         Ok(command)

@@ -1,11 +1,12 @@
 //! The policy of a run. Its times are short, so that a run of a minute passes each of them often.
 
+use std::fmt;
 use std::time::Duration;
 
+use oncegate_rig::order;
 use oncegate_test_support::policy::{Policy, Route};
 
 use super::mistake::Mistake;
-use crate::drill::upstream::CALLER;
 
 /// Long enough for an owner to lose its lease, regain it, and time out later.
 pub(super) const UPSTREAM_TIMEOUT: Duration = Duration::from_secs(5);
@@ -15,7 +16,7 @@ pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The routes. They differ in who settles an unknown outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Operation {
+pub enum Operation {
     /// No probe: only the operator.
     Plain,
     /// Retries, and the gateways that saw the key. A retry gets the probe's answer.
@@ -24,29 +25,25 @@ pub(super) enum Operation {
     Kept,
     /// A probe, or the end of a short retention.
     Brief,
+    /// Nobody: the gateway sends the request again with its receipt.
+    Receipts,
+    /// A probe. Keys are made from the content, with `only_consecutive`.
+    Consecutive,
 }
 
 impl Operation {
-    pub(super) const ALL: [Self; 4] = [Self::Plain, Self::Probed, Self::Kept, Self::Brief];
-
-    pub(super) fn name(self) -> &'static str {
-        match self {
-            Self::Plain => "plain",
-            Self::Probed => "probed",
-            Self::Kept => "kept",
-            Self::Brief => "brief",
-        }
-    }
-
-    pub(super) fn path(self) -> String {
-        format!("/{}", self.name())
-    }
+    /// Every route.
+    pub const ALL: [Self; 6] =
+        [Self::Plain, Self::Probed, Self::Kept, Self::Brief, Self::Receipts, Self::Consecutive];
 
     pub(super) fn retention(self) -> Duration {
-        match self {
-            Self::Plain | Self::Probed | Self::Kept => Duration::from_secs(86_400),
-            Self::Brief => Duration::from_secs(4),
-        }
+        Duration::from_secs(if self == Self::Brief { 4 } else { 86_400 })
+    }
+}
+
+impl fmt::Display for Operation {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(&format!("{self:?}").to_lowercase())
     }
 }
 
@@ -57,6 +54,10 @@ pub(super) struct Revision {
     pub(super) number: usize,
     /// `probe.tries`, or `None` for no probe.
     pub(super) tries: Option<u32>,
+}
+
+impl Revision {
+    pub(super) const FIRST: Self = Self { number: 0, tries: Some(8) };
 }
 
 pub(super) fn policy(upstream_url: &str, revision: Revision, mistake: Option<Mistake>) -> Policy {
@@ -74,8 +75,7 @@ pub(super) fn policy(upstream_url: &str, revision: Revision, mistake: Option<Mis
         route.set("probe", &probe)
     };
     let route = |operation: Operation| {
-        let route = Route::guarded(operation.name(), &operation.path())
-            .scope_header(CALLER)
+        let route = Route::guarded(&operation.to_string(), &format!("/{operation}"))
             .set("retention", &toml(operation.retention()))
             .set("lease", "\"1s\"");
         match operation {
@@ -85,18 +85,14 @@ pub(super) fn policy(upstream_url: &str, revision: Revision, mistake: Option<Mis
                 with_probe(route, "none").set("keep_key", "true").set("two_phase", "true")
             }
             Operation::Brief => with_probe(route, "none").set("keep_unknown", "\"8s\""),
+            Operation::Receipts => route.set("receipts", "true"),
+            Operation::Consecutive => with_probe(route, "probe")
+                .set("key", r#"["client-key", "content"]"#)
+                .set("only_consecutive", "true"),
         }
     };
-    let upstream = format!(
-        "[upstream.payments]\nendpoints = [{upstream_url:?}]\ntimeout = {}\n",
-        toml(UPSTREAM_TIMEOUT)
-    );
-    let policy = Policy::new().section("edition = 2").section(&upstream).plugin(
-        "client-key",
-        "builtin:header-key",
-        "{ header = \"Idempotency-Key\" }",
-    );
-    Operation::ALL.map(route).into_iter().fold(policy, Policy::route)
+    order::policy(upstream_url, UPSTREAM_TIMEOUT, Operation::ALL.map(route))
+        .fingerprint("content", &["path", "body"])
 }
 
 fn toml(duration: Duration) -> String {

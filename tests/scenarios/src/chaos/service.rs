@@ -1,22 +1,20 @@
 //! The upstream of a run. It treats an order as its fate says, answers probes slowly, and dies now and then.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use oncegate_rig::clients::{GATEWAY, SENT};
+use oncegate_rig::order::number_in;
+use oncegate_test_support::receipts::{HEADER, receipt_of};
 use oncegate_test_support::upstream::{End, Execution, Reply, Upstream};
 use oncegate_test_support::wait::Gate;
+use parking_lot::Mutex;
 use rand::RngExt as _;
 use rand::rngs::StdRng;
-use serde_json::Value;
 use tokio::time::sleep;
 
-use super::book::{Book, Failure, Fate, Party};
+use super::book::{Arrival, Book, Failure, Fate, Party};
 use super::policy::{PROBE_TIMEOUT, UPSTREAM_TIMEOUT};
-
-/// The header in which a client says when it sent the request, in milliseconds of the run.
-pub(super) const SENT: &str = "X-Sent";
-/// The header in which a client says to which gateway it sent the request.
-pub(super) const GATEWAY: &str = "X-Gateway";
 
 pub(super) struct Service {
     upstream: Upstream,
@@ -24,13 +22,12 @@ pub(super) struct Service {
 }
 
 impl Service {
-    pub(super) async fn start(book: Arc<Book>, random: StdRng) -> Self {
-        let (upstream, shared, random) =
-            (Upstream::start().await, book.clone(), Mutex::new(random));
+    pub(super) fn new(upstream: Upstream, book: Arc<Book>, random: StdRng) -> Self {
+        let (shared, random) = (book.clone(), Mutex::new(random));
         upstream.always(move |request| {
             let reply = match request.path().strip_prefix("/probe/") {
                 Some(question) => {
-                    let delay = probe_delay(&mut random.lock().expect("no draw panics"));
+                    let delay = probe_delay(&mut random.lock());
                     answer_probe(&shared, question, delay)
                 }
                 None => answer_order(&shared, request),
@@ -38,10 +35,6 @@ impl Service {
             reply.unwrap_or_else(|| panic!("no client or policy makes this request: {request:?}"))
         });
         Self { upstream, book }
-    }
-
-    pub(super) fn url(&self) -> String {
-        self.upstream.url()
     }
 
     /// Closes all connections now and then, and refuses new ones for a while.
@@ -61,11 +54,13 @@ impl Service {
 }
 
 fn answer_order(book: &Book, request: &Execution) -> Option<Reply> {
-    let order = serde_json::from_slice::<Value>(&request.body).ok()?["order"].as_u64()? as usize;
+    let (order, key, receipt) =
+        (number_in(&request.body), request.bare_key().to_owned(), receipt_of(request));
     let gateway = request.headers.one(GATEWAY)?.parse().ok()?;
     let sent = Duration::from_millis(request.headers.one(SENT)?.parse().ok()?);
-    Some(match book.arrive(order, gateway, sent) {
-        Fate::Answers(delay) => delayed(receipt(201, order), delay),
+    let answer = receipt.iter().fold(success(201, order), |reply, it| reply.header(HEADER, it));
+    Some(match book.arrive(Arrival { order, gateway, sent, key, receipt }) {
+        Fate::Answers(delay) => delayed(answer, delay),
         Fate::Refuses => Reply::status(503).header("Retry-After", "1"),
         Fate::Fails { how: Failure::Closes, .. } => Reply::nothing(End::Close),
         Fate::Fails { how: Failure::TimesOut, .. } => Reply::status(504),
@@ -79,9 +74,11 @@ fn answer_order(book: &Book, request: &Execution) -> Option<Reply> {
 /// outdated when it arrives.
 fn answer_probe(book: &Book, question: &str, delay: Duration) -> Option<Reply> {
     let [revision, _caller, key] = question.split('/').collect::<Vec<_>>()[..] else { return None };
-    let (order, is_found) = book.look_up(revision.parse().ok()?, key)?;
+    let Some((order, is_found)) = book.look_up(revision.parse().ok()?, key) else {
+        return Some(delayed(Reply::status(404), delay));
+    };
     let (reply, word) = match is_found {
-        true => (receipt(200, order), "found"),
+        true => (success(200, order), "found"),
         false => (Reply::status(404), "not found"),
     };
     book.journal.note(format_args!(
@@ -100,7 +97,7 @@ fn probe_delay(random: &mut StdRng) -> Duration {
     }
 }
 
-fn receipt(status: u16, order: usize) -> Reply {
+fn success(status: u16, order: usize) -> Reply {
     Reply::status(status).json(&format!("{{\"order\":{order}}}"))
 }
 

@@ -34,9 +34,10 @@ pub(super) struct Typed<'a> {
 }
 
 impl Operator {
-    /// Works in this directory, which has `policies/`.
+    /// Works in this directory.
     pub(super) fn new(directory: &Path) -> Result<Self> {
         fs::create_dir(directory.join("bin"))?;
+        fs::create_dir(directory.join("policies"))?;
         std::os::unix::fs::symlink(binary().canonicalize()?, directory.join("bin/oncegate"))?;
         Ok(Self { directory: directory.to_owned(), admin: String::new() })
     }
@@ -94,15 +95,14 @@ impl Typed<'_> {
         patience: Duration,
         is_expected: impl Fn(&str) -> bool,
     ) -> Result<String> {
-        let mut said = String::new();
-        let waited =
-            eventually(&format!("another output of `{}`", self.line), patience, async || {
-                said = self.run_quietly().await?;
-                Ok(is_expected(&said))
-            })
-            .await;
+        let (began, mut said) = (Instant::now(), self.run_quietly().await?);
+        while !is_expected(&said) && began.elapsed() < patience {
+            tokio::time::sleep(POLL_EVERY).await;
+            said = self.run_quietly().await?;
+        }
         self.print(&said);
-        waited.map(|()| said)
+        ensure!(is_expected(&said), "waited {patience:?} in vain for another output");
+        Ok(said)
     }
 
     fn print(&self, said: &str) {
@@ -116,20 +116,6 @@ impl Typed<'_> {
             println!("    {line}");
         }
     }
-}
-
-/// Polls until `probe` is true. Unlike [`oncegate_test_support::wait::until`], it returns an error at the timeout.
-pub(super) async fn eventually(
-    what: &str,
-    patience: Duration,
-    mut probe: impl AsyncFnMut() -> Result<bool>,
-) -> Result<()> {
-    let began = Instant::now();
-    while !probe().await? {
-        ensure!(began.elapsed() < patience, "waited {patience:?} in vain for {what}");
-        tokio::time::sleep(POLL_EVERY).await;
-    }
-    Ok(())
 }
 
 fn read_page(name: &str) -> Result<String> {

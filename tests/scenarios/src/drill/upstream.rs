@@ -10,19 +10,17 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use oncegate_rig::order::{CALLER, number_in};
 use oncegate_test_support::Port;
 use oncegate_test_support::http1::Wire;
 use oncegate_test_support::process::{Process, Signal};
 use oncegate_test_support::wait::PATIENCE;
-use serde_json::Value;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::mpsc;
 
 /// The subcommand of the running program that must call [`serve`].
 pub const SUBCOMMAND: &str = "drill-upstream";
-/// The header that names the caller.
-pub(crate) const CALLER: &str = "X-Account";
 
 const LISTENS: &str = "listens";
 const HOLDS_ALL: &str = "holds all";
@@ -131,8 +129,7 @@ impl Service {
         let mut wire = Wire::new(stream);
         while let Some(head) = wire.head().await? {
             let (body, _) = wire.body(head.framing()?, |_| ()).await?;
-            let order = serde_json::from_slice::<Value>(&body)?["order"].as_u64();
-            let order = order.context("no order")?;
+            let order = number_in(&body);
             if self.held == 0 || order.is_multiple_of(2) {
                 let [caller, key] = [CALLER, "Idempotency-Key"]
                     .map(|name| head.headers.one(name).unwrap_or("-").trim_matches('"'));

@@ -11,3 +11,4 @@ mod faults;
 mod misconfigure;
 mod postgres_failover;
 mod raw;
+mod redis_failover;

@@ -1,10 +1,11 @@
-//! `harness drill`: plays the drill on one Redis, on a cluster and on PostgreSQL, or on the one that is named. The last
+//! `harness drill`: runs the drill on one Redis, on a cluster and on PostgreSQL, or on the one that is named. The last
 //! line of each is machine-readable: `drill: N unknown, N settled, 0 twice, 0 lost`.
 
 use std::process::ExitCode;
 
 use anyhow::{Result, bail};
-use oncegate_scenarios::drill::{Drill, Size, Topology};
+use oncegate_rig::store::Topology;
+use oncegate_scenarios::drill::{Drill, Size};
 
 pub(crate) async fn run(arguments: &[String]) -> Result<ExitCode> {
     let (mut size, mut has_mistake, mut topologies) = (Size::FULL, false, Vec::new());
@@ -23,8 +24,8 @@ pub(crate) async fn run(arguments: &[String]) -> Result<ExitCode> {
     }
     for topology in topologies {
         let verdict = Drill { size, topology, has_mistake }.run().await?;
-        println!("{verdict}");
-        if !verdict.is_good() {
+        println!("{}", verdict.last_line);
+        if !verdict.is_good {
             return Ok(ExitCode::FAILURE);
         }
     }

@@ -18,7 +18,7 @@ use oncegate_scenarios::drill::upstream;
 use oncegate_scenarios::faults;
 
 const USAGE: &str = "usage: harness canary | chain \
-                     | chaos [seed=N] [seconds=N] [topology=NAME] [mistake=NAME] | chaos-mistakes \
+                     | chaos [seed=N] [seconds=N] [topology=NAME] [route=NAME] [mistake=NAME] | chaos-mistakes \
                      | drill [small] [mistake] [standalone | cluster | postgres] \
                      | edge | faults [ID… | --table] | growth [ID…] \
                      | languages [LANGUAGE…] | misconfigure [seed=N] [recipe=NAME] [case=NAME] [by=WAY] \

@@ -4,21 +4,21 @@
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result};
-use oncegate_scenarios::postgres_failover::Failovers;
+use oncegate_rig::store::Setup;
+use oncegate_scenarios::postgres_failover;
 
 pub(crate) async fn run(arguments: &[String]) -> Result<ExitCode> {
-    let mut run = Failovers { count: 20, is_synchronous: true };
+    let (mut failovers, mut setup) = (20, Setup::Lossless);
     for argument in arguments {
         match argument.as_str() {
-            "asynchronous" => run.is_synchronous = false,
+            "asynchronous" => setup = Setup::Asynchronous,
             count => {
                 let wrong = || format!("`{count}` is neither a number nor `asynchronous`");
-                run.count = count.parse().with_context(wrong)?;
+                failovers = count.parse().with_context(wrong)?;
             }
         }
     }
-    let verdict = run.run().await?;
-    println!("losses that raise the alert OncegateStoreForgot: {}", verdict.reported_losses);
-    println!("{verdict}");
-    Ok(if verdict.is_expected() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    let verdict = postgres_failover::run(failovers, setup).await?;
+    println!("{}", verdict.last_line);
+    Ok(if verdict.is_good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::ops::Range;
-use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant, SystemTime};
 
+use parking_lot::Mutex;
 use rand::RngExt as _;
 use rand::rngs::StdRng;
 
-pub(super) struct Journal {
+/// It becomes `history.log`.
+pub struct Journal {
     began: Instant,
     state: Mutex<State>,
 }
@@ -17,21 +18,23 @@ pub(super) struct Journal {
 #[derive(Default)]
 struct State {
     text: String,
-    faults: BTreeMap<&'static str, usize>,
+    faults: BTreeMap<String, usize>,
+}
+
+impl Default for Journal {
+    fn default() -> Self {
+        Self { began: Instant::now(), state: Mutex::default() }
+    }
 }
 
 impl Journal {
-    pub(super) fn new() -> Self {
-        Self { began: Instant::now(), state: Mutex::default() }
-    }
-
     /// Every time of a run counts from its start.
-    pub(super) fn now(&self) -> Duration {
+    pub fn now(&self) -> Duration {
         self.began.elapsed()
     }
 
     /// A random pause in this range of milliseconds, unless it would reach `end`.
-    pub(super) fn pause_before(
+    pub fn pause_before(
         &self,
         end: Duration,
         random: &mut StdRng,
@@ -42,27 +45,24 @@ impl Journal {
     }
 
     /// The line also has the time of day, as the gateways' logs do.
-    pub(super) fn note(&self, event: impl Display) {
+    pub fn note(&self, event: impl Display) {
         let time = humantime::format_rfc3339_millis(SystemTime::now());
         let line = format!("{time} {:7.2} {event}\n", self.now().as_secs_f64());
-        self.state().text.push_str(&line);
+        self.state.lock().text.push_str(&line);
     }
 
-    pub(super) fn fault(&self, kind: &'static str, detail: impl Display) {
-        *self.state().faults.entry(kind).or_default() += 1;
+    /// Notes a fault, and counts it.
+    pub fn fault(&self, kind: &str, detail: impl Display) {
+        *self.state.lock().faults.entry(kind.to_owned()).or_default() += 1;
         self.note(format_args!("FAULT {kind}: {detail}"));
     }
 
     /// How many there were of each kind.
-    pub(super) fn faults(&self) -> BTreeMap<&'static str, usize> {
-        self.state().faults.clone()
+    pub fn faults(&self) -> BTreeMap<String, usize> {
+        self.state.lock().faults.clone()
     }
 
-    pub(super) fn text(&self) -> String {
-        self.state().text.clone()
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("nothing panics under this lock")
+    pub(crate) fn text(&self) -> String {
+        self.state.lock().text.clone()
     }
 }
