@@ -453,7 +453,10 @@ impl<S: AsyncRead + Unpin> Wire<S> {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         let taken = limit.min(self.unread.len());
-        Ok(self.unread.drain(..taken).collect())
+        // Without optimisation, `drain().collect()` moves one byte at a time.
+        let bytes = self.unread[..taken].to_vec();
+        self.unread.drain(..taken);
+        Ok(bytes)
     }
 
     pub(crate) async fn some(&mut self) -> io::Result<Vec<u8>> {

@@ -7,8 +7,9 @@ use tokio::sync::watch;
 /// The default timeout of every wait. It is long because only a failing test reaches it.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
-/// The longest pause of [`until`]. The first ones are shorter, because most waits are.
-const PAUSE_MAX: Duration = Duration::from_millis(20);
+/// The longest pause of [`until`]. Each is a quarter longer than the last: most waits are short, and in a long
+/// one, frequent questions to a debug build would take much of a processor.
+const PAUSE_MAX: Duration = Duration::from_millis(200);
 
 /// A one-time latch: it starts closed, and stays open once opened. Clones share the state.
 #[derive(Clone, Debug)]
@@ -72,13 +73,13 @@ pub fn until<T, P: AsyncFnMut() -> Option<T>>(
     mut probe: P,
 ) -> impl Future<Output = T> + use<T, P> {
     patiently(what, async move {
-        let mut pause = Duration::from_millis(2);
+        let mut pause = Duration::from_millis(4);
         loop {
             if let Some(value) = probe().await {
                 return value;
             }
             tokio::time::sleep(pause).await;
-            pause = PAUSE_MAX.min(2 * pause);
+            pause = PAUSE_MAX.min(pause + pause / 4);
         }
     })
 }
