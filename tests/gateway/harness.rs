@@ -1,4 +1,6 @@
 //! Tests of the harness itself, without a gateway: the client talks directly to the upstream.
+//!
+//! Some tests name their store, because these tools are for Redis.
 
 use std::io::ErrorKind;
 use std::process::Command;

@@ -74,17 +74,17 @@ case!(on all,
     }
 );
 
-case!(on shared,
+case!(on shared because "it needs two gateways",
     /// Both gateways see the same key. The `in-progress` answer of either reaches the client
     /// unchanged.
     async fn two_gateways_in_a_row_do_not_block_each_other(store) {
         let upstream = Upstream::start().await;
         let store = Store::start(store);
-        let inner = Launch::new(&store, Policy::payments(&upstream)).namespace("inner").start().await;
+        let inner = Launch::new(&store, Policy::payments(&upstream).without_waiting()).namespace("inner").start().await;
         let outer = Policy::new()
             .upstream("payments", &[&inner.url()])
             .plugin("client-key", "builtin:header-key", "{ header = \"Idempotency-Key\", required = false }")
-            .route(Route::guarded(OPERATION, PAYMENTS));
+            .route(Route::guarded(OPERATION, PAYMENTS).without_waiting());
         let outer = Launch::new(&store, outer).namespace("outer").start().await;
 
         let gate = Gate::new();

@@ -90,7 +90,7 @@ case!(on all,
 
 case!(on all,
     async fn a_client_disconnect_does_not_cancel_the_execution(store) {
-        let world = World::payments(store).await;
+        let world = World::without_waiting(store).await;
         let gate = Gate::new();
         world.upstream.next(Reply::counted(1).held_by(&gate));
         let mut client = world.gateway.connect().await;

@@ -149,7 +149,7 @@ case!(on all,
 
 case!(on all,
     async fn running_and_completed_records_have_the_same_fingerprint(store) {
-        let world = World::payments(store).await;
+        let world = World::without_waiting(store).await;
         let gate = Gate::new();
         world.upstream.next(Reply::counted(1).held_by(&gate));
         let first = world.gateway.spawn_send(payment(KEY));
@@ -190,7 +190,7 @@ case!(on all,
     }
 );
 
-case!(on shared,
+case!(on shared because "it needs two gateways",
     /// Without the secret, nobody can test a guessed body against a stored fingerprint.
     async fn the_fingerprint_depends_on_its_secret(store) {
         let upstream = Upstream::start().await;

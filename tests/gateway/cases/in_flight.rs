@@ -5,7 +5,7 @@ use oncegate_test_support::{Answer, Gate, Policy, Reply, World, case, wait};
 
 case!(on all,
     async fn a_retry_in_flight_gets_in_progress_and_does_not_run(store) {
-        let world = World::payments(store).await;
+        let world = World::without_waiting(store).await;
         let gate = Gate::new();
         world.upstream.next(Reply::counted(1).held_by(&gate));
         let first = world.gateway.spawn_send(payment(KEY));
@@ -38,7 +38,7 @@ case!(on all,
 
 case!(on all,
     async fn fifty_concurrent_requests_with_one_key_run_once(store) {
-        let world = World::payments(store).await;
+        let world = World::without_waiting(store).await;
         let clients: Vec<_> = (0..50).map(|_| world.gateway.spawn_send(payment(KEY))).collect();
         let mut answers: Vec<Answer> = Vec::new();
         for client in clients {
@@ -60,12 +60,12 @@ case!(on all,
     /// A reload to edition 2 needs no overlap. A retry then waits, also for an attempt that began
     /// before the reload.
     async fn a_retry_waits_after_a_reload_to_the_second_edition(store) {
-        let world = World::payments(store).await;
+        let world = World::start(store, |it| Policy::payments(it).edition_1()).await;
         let gate = Gate::new();
         world.upstream.next(Reply::counted(1).held_by(&gate));
         let first = world.gateway.spawn_send(payment(KEY));
         world.upstream.until_runs(1).await;
-        world.gateway.reload(format!("edition = 2\n{}", Policy::payments(&world.upstream))).await;
+        world.gateway.reload(Policy::payments(&world.upstream)).await;
         let retry = world.gateway.spawn_send(payment(KEY));
         // One store call for the first attempt, and two for a waiting retry.
         wait::until("the retry to wait", async || {
@@ -88,7 +88,7 @@ fn one_winner(answers: &[Answer]) -> &Answer {
 
 case!(on all,
     async fn a_retry_after_in_progress_gets_the_replay(store) {
-        let world = World::payments(store).await;
+        let world = World::without_waiting(store).await;
         let gate = Gate::new();
         world.upstream.next(Reply::counted(1).held_by(&gate));
         let winner = world.gateway.spawn_send(payment(KEY));
@@ -103,7 +103,7 @@ case!(on all,
 
 case!(on all,
     async fn the_answer_in_flight_is_409_with_retry_after(store) {
-        let world = World::payments(store).await;
+        let world = World::without_waiting(store).await;
         let gate = Gate::new();
         world.upstream.next(Reply::counted(1).held_by(&gate));
         let first = world.gateway.spawn_send(payment(KEY));
@@ -123,7 +123,7 @@ case!(on all,
     async fn the_status_for_in_progress_is_a_setting(store) {
         for status in [423, 425, 429] {
             let world = World::start(store, |upstream| {
-                Policy::payments_with(upstream, "in_flight_status", &status.to_string())
+                Policy::payments_with(upstream, "in_flight_status", &status.to_string()).without_waiting()
             })
             .await;
             let gate = Gate::new();

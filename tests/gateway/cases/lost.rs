@@ -9,7 +9,7 @@ async fn violations(gateway: &Gateway, kind: &str) -> u64 {
     gateway.metrics().await.sum("oncegate_violations_total", &[("reason", kind)])
 }
 
-case!(on redis,
+case!(on redis because "only Redis evicts",
     async fn an_evicted_reservation_is_restored_and_counted_on_completion(store) {
         let upstream = Upstream::start().await;
         let store = Store::start(store);
@@ -36,7 +36,7 @@ case!(on redis,
     }
 );
 
-case!(on redis,
+case!(on redis because "only Redis evicts",
     /// Unless `store.allow_eviction` is set, nothing is reserved there.
     async fn a_redis_that_evicts_is_not_used(store) {
         let upstream = Upstream::start().await;
@@ -51,12 +51,12 @@ case!(on redis,
     }
 );
 
-case!(on redis,
+case!(on redis because "it flushes Redis",
     /// The renewal of the lease finds no record and writes the reservation again. So a retry is in
     /// progress, and does not run.
     async fn fault_j9_a_flushed_reservation_is_put_back_while_its_call_runs(store) {
         let world = World::start(store, |upstream| {
-            Policy::payments_with(upstream, "lease", "\"300ms\"")
+            Policy::payments_with(upstream, "lease", "\"300ms\"").without_waiting()
         })
         .await;
         let gate = Gate::new();

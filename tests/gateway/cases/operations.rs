@@ -11,7 +11,7 @@ case!(on all,
         let world = World::start(store, |upstream| {
             let optional = Route::guarded("optional", "/v1/optional")
                 .set("missing_key", "\"forward\"");
-            Policy::payments(upstream).route(optional)
+            Policy::payments(upstream).without_waiting().route(optional)
         })
         .await;
         let gate = Gate::new();
@@ -30,7 +30,7 @@ case!(on all,
         world.upstream.next(Reply::nothing(End::Close));
         world.pay("\"lost\"").await.is_ambiguous_failure();
         world.pay("\"lost\"").await.is_unknown();
-        world.upstream.next(Reply::status(503));
+        world.upstream.next(Reply::busy());
         assert_eq!(world.pay("\"busy\"").await.status, 503);
 
         let metrics = until("all eleven requests to be counted", async || {

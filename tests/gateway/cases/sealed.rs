@@ -4,7 +4,7 @@ use oncegate_test_support::gateway::Launch;
 use oncegate_test_support::operator::keys;
 use oncegate_test_support::wait::until;
 use oncegate_test_support::world::{KEY, payment, payment_of};
-use oncegate_test_support::{Gateway, Policy, Reply, Request, Store, StoreKind, Upstream, case};
+use oncegate_test_support::{Gateway, Policy, Reply, Request, Store, Upstream, case};
 
 const JUNE: (&str, &str) = ("june", "CQkJCQkJCQkJCQkJCQkJCQkJCQkJCQkJCQkJCQkJCQk=");
 
@@ -62,21 +62,22 @@ case!(on all,
     }
 );
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_sealed_record_does_not_contain_the_response_in_clear() {
-    let upstream = Upstream::start().await;
-    let store = Store::start(StoreKind::Redis);
-    for (keys, is_readable) in [(&[][..], true), (&[MAY], false)] {
-        let gateway = sealing(&store, &upstream, keys).await;
-        upstream.next(Reply::status(201).json("{\"iban\":\"canary-answer-4711\"}"));
-        gateway.send(payment(KEY)).await.is_fresh(201);
-        let records = store.records();
-        let [name] = &records[..] else { panic!("{records:?}") };
-        assert_eq!(store.cli(&["GET", name]).contains("canary-answer"), is_readable);
-        store.cli(&["FLUSHALL"]);
-        gateway.terminate().await;
+case!(on redis because "it uses commands of Redis",
+    async fn a_sealed_record_does_not_contain_the_response_in_clear(kind) {
+        let upstream = Upstream::start().await;
+        let store = Store::start(kind);
+        for (keys, is_readable) in [(&[][..], true), (&[MAY], false)] {
+            let gateway = sealing(&store, &upstream, keys).await;
+            upstream.next(Reply::status(201).json("{\"iban\":\"canary-answer-4711\"}"));
+            gateway.send(payment(KEY)).await.is_fresh(201);
+            let records = store.records();
+            let [name] = &records[..] else { panic!("{records:?}") };
+            assert_eq!(store.cli(&["GET", name]).contains("canary-answer"), is_readable);
+            store.cli(&["FLUSHALL"]);
+            gateway.terminate().await;
+        }
     }
-}
+);
 
 case!(on all,
     /// No retry is needed to find them.

@@ -1,4 +1,6 @@
 //! A store that is shared, unavailable or misconfigured.
+//!
+//! Some tests name their store, because a URL names it.
 
 use oncegate_test_support::gateway::Launch;
 use oncegate_test_support::redis_wire::RedisWire;
@@ -6,7 +8,7 @@ use oncegate_test_support::wait::until;
 use oncegate_test_support::world::{KEY, payment};
 use oncegate_test_support::{Gateway, Policy, Store, StoreKind, Upstream, World, case};
 
-case!(on redis,
+case!(on redis because "`stores::postgres` has this case, and the embedded store cannot be down",
     /// The upstream is not called, and the response has `Retry-After`.
     async fn without_a_store_a_route_refuses(store) {
         let mut world = World::payments(store).await;
@@ -26,14 +28,14 @@ case!(on redis,
     }
 );
 
-case!(on redis,
+case!(on shared because "the embedded store cannot be down",
     /// The response is marked `unprotected`, and is counted.
     async fn a_route_may_forward_without_a_store(store) {
         let mut world = World::start(store, |upstream| {
             Policy::payments_with(upstream, "on_store_error", "\"forward\"")
         })
         .await;
-        world.store.server().kill();
+        world.store.kill();
         let answer = world.pay(KEY).await;
         assert_eq!((answer.status, answer.outcome()), (201, Some("unprotected")), "{answer:?}");
         assert_eq!(world.upstream.the_run().key(), Some(KEY));
@@ -42,13 +44,13 @@ case!(on redis,
     }
 );
 
-case!(on redis,
+case!(on redis because "its proxy reads the protocol of Redis",
     /// The request finds its own reservation, and does not answer `in-progress`.
     async fn a_reservation_whose_reply_is_lost_is_retried_with_the_same_token(store) {
         let upstream = Upstream::start().await;
         let mut store = Store::start(store);
         let wire = RedisWire::start(store.server().address());
-        let gateway = Launch::on_url(&wire.url(), Policy::payments(&upstream)).start().await;
+        let gateway = Launch::on_url(&wire.url(), Policy::payments(&upstream).without_waiting()).start().await;
         gateway.send(payment("\"warm\"")).await.is_fresh(201);
         wire.lose_next_answer();
         let first = gateway.send(payment(KEY)).await;
@@ -59,11 +61,11 @@ case!(on redis,
     }
 );
 
-case!(on shared,
+case!(on shared because "it needs two gateways",
     async fn two_gateways_on_one_store_run_a_key_once(store) {
         let upstream = Upstream::start().await;
         let store = Store::start(store);
-        let policy = Policy::payments(&upstream);
+        let policy = Policy::payments(&upstream).without_waiting();
         let one = Gateway::start(&store, &policy).await;
         let two = Gateway::start(&store, &policy).await;
         let gate = oncegate_test_support::Gate::new();
@@ -92,7 +94,7 @@ case!(on all,
     }
 );
 
-case!(on redis,
+case!(on redis because "it flushes Redis",
     async fn a_record_that_the_store_has_lost_is_not_replayed_from_memory(store) {
         let world = World::payments(store).await;
         let first = world.pay(KEY).await;

@@ -133,7 +133,7 @@ fn delivery(id: &str, body: &str) -> Request {
 
 case!(on all,
     async fn a_webhook_replaces_a_forged_one_without_a_final_answer(store) {
-        let world = World::start(store, webhooks("\"retry\"")).await;
+        let world = World::start(store, |it| webhooks("\"retry\"")(it).without_waiting()).await;
         for (id, reply) in [("redirected", Reply::status(302)), ("broken", Reply::nothing(End::Reset))] {
             world.upstream.next(reply);
             assert_eq!(world.send(delivery(id, JUNK)).await.outcome(), Some("unknown"));

@@ -37,7 +37,7 @@ case!(on all,
 case!(on all,
     /// The success makes the sender stop.
     async fn a_duplicate_gets_in_progress_and_then_the_stored_success(store) {
-        let world = World::start(store, hooks).await;
+        let world = World::start(store, |it| hooks(it).without_waiting()).await;
         let gate = Gate::new();
         world.upstream.next(Reply::counted(1).held_by(&gate));
         let first = world.gateway.spawn_send(delivery(1));

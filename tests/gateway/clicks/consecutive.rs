@@ -18,7 +18,7 @@ fn values(site: &Site) -> Vec<String> {
     site.store.cli(&["KEYS", "*deliveries*"]).split_whitespace().map(str::to_owned).collect()
 }
 
-case!(on both,
+case!(on all,
     async fn do_and_undo_run_each_time_and_a_resent_form_does_not(store) {
         let site = start(store).await;
         let (add, remove) = (&form("/add"), &form("/remove"));
@@ -29,7 +29,7 @@ case!(on both,
     }
 );
 
-case!(on both,
+case!(on all,
     async fn clicks_at_once_on_the_third_action_run_once_and_get_its_answer(store) {
         let site = start(store).await;
         site.outcomes(&[&form("/add")]).await;
@@ -45,7 +45,7 @@ case!(on both,
     }
 );
 
-case!(on both,
+case!(on all,
     async fn an_answer_that_only_the_second_click_got_counts_as_delivered(store) {
         let site = start(store).await;
         let (first, gate) = site.begin(&form("/add"), Reply::counted(1)).await;
@@ -57,7 +57,7 @@ case!(on both,
     }
 );
 
-case!(on both,
+case!(on all,
     async fn every_kind_of_write_of_the_caller_can_be_the_undo(store) {
         let site = start(store).await;
         let add = &form("/add");
@@ -76,7 +76,7 @@ case!(on both,
     }
 );
 
-case!(on both,
+case!(on all,
     async fn an_upload_without_a_key_that_is_streamed_through_can_be_the_undo(store) {
         let upload = route("upload", "/upload").set(CONSECUTIVE.0, CONSECUTIVE.1);
         let add = route("add", "/add").set("key", "[\"form\"]").set(CONSECUTIVE.0, "true");
@@ -88,7 +88,7 @@ case!(on both,
     }
 );
 
-case!(on both,
+case!(on all,
     async fn what_is_no_write_of_the_caller_leaves_a_repeat_a_duplicate(store) {
         let site = start(store).await;
         let (add, paid) = (&form("/add"), &post("/api").key(KEY).json("{}"));
@@ -109,7 +109,7 @@ case!(on both,
     }
 );
 
-case!(on both,
+case!(on all,
     async fn a_key_that_the_client_sent_stays_a_duplicate(store) {
         let site = start(store).await;
         let add = &form("/add").key(KEY);
@@ -117,7 +117,7 @@ case!(on both,
     }
 );
 
-case!(on both,
+case!(on all,
     async fn an_unknown_outcome_never_gives_way(store) {
         let site = start(store).await;
         site.upstream.next(Reply::nothing(End::Reset));
@@ -126,7 +126,7 @@ case!(on both,
     }
 );
 
-case!(on both,
+case!(on all,
     async fn a_write_from_another_tab_while_a_form_runs_does_not_let_it_run_again(store) {
         let site = start(store).await;
         let (first, gate) = site.begin(&form("/add"), Reply::counted(1)).await;
@@ -139,7 +139,7 @@ case!(on both,
     }
 );
 
-case!(on both,
+case!(on all,
     async fn an_answer_that_reached_nobody_is_replayed_after_other_writes(store) {
         let site = start(store).await;
         let (add, remove) = (&form("/add"), &form("/remove"));
@@ -149,7 +149,7 @@ case!(on both,
     }
 );
 
-case!(on both,
+case!(on all,
     async fn an_action_whose_answer_was_too_large_can_be_repeated_too(store) {
         let site = Site::forms(store, &[CONSECUTIVE, ("max_answer", "\"1KiB\"")]).await;
         site.upstream.next(Reply::status(200).body([b'x'; 2000]));
@@ -159,7 +159,7 @@ case!(on both,
     }
 );
 
-case!(on redis,
+case!(on redis because "it damages values with commands of Redis",
     async fn a_repeat_is_a_duplicate_if_the_callers_value_is_lost_or_unreadable(store) {
         let site = start(store).await;
         for (path, damage) in [("/a", &["DEL"][..]), ("/b", &["APPEND", "x"]), ("/c", &["SET", ""])] {
@@ -176,7 +176,7 @@ case!(on redis,
     }
 );
 
-case!(on redis,
+case!(on redis because "it reads the value with commands of Redis",
     async fn a_caller_has_one_value_that_expires_and_is_no_record(store) {
         let site = Site::forms(store, &[CONSECUTIVE, ("retention", "\"5m\"")]).await;
         site.outcomes(&[&form("/beacon"), &post("/script").json("{}")]).await;
@@ -192,7 +192,7 @@ case!(on redis,
     }
 );
 
-case!(on both,
+case!(on all,
     async fn without_the_setting_a_repeat_is_a_duplicate(store) {
         let site = Site::forms(store, &[]).await;
         let outcomes = site.outcomes(&[&form("/add"), &form("/remove"), &form("/add")]).await;

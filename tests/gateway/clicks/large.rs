@@ -1,4 +1,6 @@
 //! A duplicate that waits gets an answer above `max_answer`, which no replay has.
+//!
+//! Some tests name their store, because only PostgreSQL is shared and cannot carry an answer between gateways.
 
 use oncegate_test_support::upstream::End;
 use oncegate_test_support::wait::patiently;
@@ -9,8 +11,15 @@ use super::{Site, answer_of, form};
 /// More than the buffers of the sockets hold.
 const SIZE: usize = 24 << 20;
 
+const MAX_ANSWER: (&str, &str) = ("max_answer", "\"64KiB\"");
+
 async fn start(store: StoreKind) -> Site {
-    Site::forms(store, &[("max_answer", "\"64KiB\"")]).await
+    let mut site = Site::forms(store, &[MAX_ANSWER]).await;
+    // Only Redis carries such an answer to another gateway.
+    if store != StoreKind::Redis {
+        site.gateways.truncate(1);
+    }
+    site
 }
 
 /// Bytes that show a piece in the wrong place.
@@ -31,7 +40,7 @@ fn assert_has_file(answer: &Answer, outcome: &str, size: usize) {
     assert_eq!(answer.headers.has("set-cookie"), outcome == "fresh");
 }
 
-case!(on both,
+case!(on all,
     async fn the_second_click_gets_the_file_that_the_first_has_left(store) {
         let site = start(store).await;
         for (gateway, reply) in [(0, export(2 << 20)), (1, export(2 << 20).chunked())] {
@@ -47,7 +56,7 @@ case!(on both,
     }
 );
 
-case!(on both,
+case!(on all,
     async fn all_who_wait_get_the_file_and_the_gateway_does_not_hold_it(store) {
         let site = start(store).await;
         let (first, gate) = site.begin(&form("/export"), export(SIZE)).await;
@@ -64,37 +73,51 @@ case!(on both,
     }
 );
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_first_client_that_reads_nothing_does_not_keep_the_file_from_the_second() {
-    let site = start(StoreKind::Embedded).await;
-    let (mut first, gate) = site.begin(&form("/export"), export(SIZE)).await;
-    let second = site.click_again(0, &form("/export")).await;
-    gate.open();
-    assert_has_file(&second.await.expect("the client lives"), "replayed", SIZE);
-    assert!(patiently("the break", first.answer("POST")).await.is_err());
-}
+case!(on all,
+    async fn a_first_client_that_reads_nothing_does_not_keep_the_file_from_the_second(store) {
+        let site = start(store).await;
+        let (mut first, gate) = site.begin(&form("/export"), export(SIZE)).await;
+        let second = site.click_again(0, &form("/export")).await;
+        gate.open();
+        assert_has_file(&second.await.expect("the client lives"), "replayed", SIZE);
+        assert!(patiently("the break", first.answer("POST")).await.is_err());
+    }
+);
+
+case!(on all,
+    async fn a_file_that_breaks_off_does_not_look_whole_to_the_second_click(store) {
+        let site = start(store).await;
+        let cut = export(2 << 20).chunked().cut_after(1 << 20, End::Reset);
+        let (first, gate) = site.begin(&form("/export"), cut).await;
+        site.leave(first).await;
+        let (before, mut second) = (site.commands(0, "reserve").await, site.gateway(0).connect().await);
+        second.send(&form("/export")).await.expect("the request is sent");
+        site.until_commands(0, "reserve", before + 2).await;
+        gate.open();
+        assert!(patiently("the break", second.answer("POST")).await.is_err());
+        assert_eq!(site.upstream.runs(), 1);
+    }
+);
+
+case!(on all,
+    async fn a_file_that_may_not_be_kept_is_not_shared(store) {
+        let site = start(store).await;
+        let private = export(1 << 20).header("Idempotency-Keep", "no");
+        let (first, gate) = site.begin(&form("/export"), private).await;
+        let second = site.click_again(0, &form("/export")).await;
+        gate.open();
+        assert_has_file(&answer_of(first).await, "fresh", 1 << 20);
+        assert_eq!(second.await.expect("the client lives").outcome(), Some("tombstone"));
+    }
+);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_file_that_breaks_off_does_not_look_whole_to_the_second_click() {
-    let site = start(StoreKind::Embedded).await;
-    let cut = export(2 << 20).chunked().cut_after(1 << 20, End::Reset);
-    let (first, gate) = site.begin(&form("/export"), cut).await;
-    site.leave(first).await;
-    let (before, mut second) = (site.commands(0, "reserve").await, site.gateway(0).connect().await);
-    second.send(&form("/export")).await.expect("the request is sent");
-    site.until_commands(0, "reserve", before + 2).await;
+async fn on_postgres_a_second_click_at_another_gateway_is_told_that_the_file_is_not_kept() {
+    let site = Site::forms(StoreKind::Postgres, &[MAX_ANSWER]).await;
+    let (first, gate) = site.begin(&form("/export"), export(2 << 20)).await;
+    let second = site.click_again(1, &form("/export")).await;
     gate.open();
-    assert!(patiently("the break", second.answer("POST")).await.is_err());
+    assert_has_file(&answer_of(first).await, "fresh", 2 << 20);
+    second.await.expect("the client lives").is_problem(409, "answer-not-kept", "never");
     assert_eq!(site.upstream.runs(), 1);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_file_that_may_not_be_kept_is_not_shared() {
-    let site = start(StoreKind::Embedded).await;
-    let private = export(1 << 20).header("Idempotency-Keep", "no");
-    let (first, gate) = site.begin(&form("/export"), private).await;
-    let second = site.click_again(0, &form("/export")).await;
-    gate.open();
-    assert_has_file(&answer_of(first).await, "fresh", 1 << 20);
-    assert_eq!(second.await.expect("the client lives").outcome(), Some("tombstone"));
 }

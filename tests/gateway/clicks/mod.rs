@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 
 const FORM: &str = "application/x-www-form-urlencoded";
 
-/// An application behind two gateways on Redis, or behind one on the embedded store.
+/// An application behind two gateways, or behind one on the embedded store.
 struct Site {
     gateways: Vec<Gateway>,
     upstream: Upstream,
@@ -45,7 +45,7 @@ impl Site {
         let (upstream, store) = (Upstream::start().await, Store::start(kind));
         let policy = policy(Policy::with(&upstream));
         let mut gateways = vec![Gateway::start(&store, &policy).await];
-        if kind == StoreKind::Redis {
+        if kind != StoreKind::Embedded {
             gateways.push(Gateway::start(&store, &policy).await);
         }
         Self { gateways, upstream, store }

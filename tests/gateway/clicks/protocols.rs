@@ -19,7 +19,7 @@ fn mcp(method: &str, params: Value) -> Request {
     post("/").header("Accept", "application/json, text/event-stream").json(&message.to_string())
 }
 
-case!(on both,
+case!(on all,
     async fn a_mutation_runs_again_after_another_mutation_and_not_after_a_query(store) {
         let site = start(store, "builtin:graphql", "{}").await;
         let star = &graphql("mutation Star { star { ok } }");
@@ -30,7 +30,7 @@ case!(on both,
     }
 );
 
-case!(on both,
+case!(on all,
     async fn a_tool_runs_again_after_another_tool_and_not_after_a_list_of_tools(store) {
         let tools = "{ tools = { book = { derive = true }, cancel = { derive = true } } }";
         let site = start(store, "builtin:mcp", tools).await;

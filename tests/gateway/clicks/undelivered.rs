@@ -26,7 +26,7 @@ async fn let_retention_pass(site: &Site) {
     until_it_runs(site, &form("/clock")).await;
 }
 
-case!(on both,
+case!(on all,
     async fn an_answer_without_a_client_is_kept_and_its_retention_begins_with_the_replay(store) {
         let site = start(store).await;
         site.abandon(&form("/order")).await;
@@ -40,7 +40,7 @@ case!(on both,
     }
 );
 
-case!(on both,
+case!(on all,
     async fn after_a_double_click_the_short_retention_applies(store) {
         let site = start(store).await;
         let (first, gate) = site.begin(&form("/order"), Reply::counted(1)).await;
@@ -53,7 +53,7 @@ case!(on both,
     }
 );
 
-case!(on both,
+case!(on all,
     async fn a_key_that_the_client_sent_is_kept_for_the_whole_time(store) {
         let site = start(store).await;
         let order = &form("/order").key(KEY);
@@ -65,7 +65,7 @@ case!(on both,
     }
 );
 
-case!(on both,
+case!(on all,
     async fn an_answer_that_came_after_answer_within_is_kept(store) {
         let settings =
             [("retention", "\"2s\""), ("keep_undelivered", "\"10m\""), ("answer_within", "\"2s\"")];
@@ -79,7 +79,7 @@ case!(on both,
     }
 );
 
-case!(on both,
+case!(on all,
     async fn a_stream_is_kept_only_if_nobody_read_its_end(store) {
         let site = start(store).await;
         let events = || {

@@ -1,4 +1,6 @@
 //! `contract` of a route: refusals and headers as an API has published them.
+//!
+//! Some tests name their store, because a contract changes only how an outcome is written.
 
 mod echo;
 mod refusals;

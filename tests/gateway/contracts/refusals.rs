@@ -33,7 +33,8 @@ async fn a_reload_with_a_contract_changes_refusals_but_no_key_and_no_metric() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acp_refusals_are_flat_and_have_its_codes_and_types() {
-    let world = world_with("\"acp\"").await;
+    let policy = |it: &_| Policy::payments_with(it, "contract", "\"acp\"").without_waiting();
+    let world = World::start(StoreKind::Embedded, policy).await;
     let gate = Gate::new();
     world.upstream.next(Reply::status(201).held_by(&gate));
     let first = world.gateway.spawn_send(payment(KEY));

@@ -6,7 +6,7 @@ use oncegate_test_support::{StoreKind, case};
 
 use super::protocol::{OK, PROTOCOLS, Protocol, UNKNOWN, connect_unary};
 
-case!(on both,
+case!(on all,
     /// The route has no setting for any of this.
     async fn a_call_flows_is_joined_and_is_replayed_in_every_protocol(store) {
         let world = LiveWorld::with_peer(store, &[LiveWorld::http2_route("pay")]).await;
@@ -40,7 +40,7 @@ case!(on both,
     }
 );
 
-case!(on both,
+case!(on all,
     /// The client cancels the twin that reached the upstream, before the head or after it.
     async fn hedged_twins_give_one_execution_that_survives_the_cancelled_one(store) {
         let world = LiveWorld::with_peer(store, &[LiveWorld::http2_route("pay")]).await;

@@ -31,7 +31,7 @@ async fn succeeds(world: &LiveWorld, protocol: Protocol, messages: usize) {
 async fn a_client_stream_with_a_key_is_refused_without_waiting_for_its_end() {
     let mut world = LiveWorld::empty(StoreKind::Embedded).await;
     let routes = [LiveWorld::http2_route("pay").set("missing_key", "\"forward\"")];
-    world.add_gateway(&world.policy(&routes).section("edition = 2")).await;
+    world.add_gateway(&world.policy(&routes)).await;
     let cases = [(Protocol::Grpc, 2), (Protocol::Connect, 2), (Protocol::Grpc, 1)];
     for (protocol, count) in cases {
         let request = protocol.request(&world, "pay");
@@ -51,12 +51,13 @@ async fn a_client_stream_with_a_key_is_refused_without_waiting_for_its_end() {
     }
 }
 
+/// Edition 1 buffers by default.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_buffered_client_stream_is_one_request_if_it_ends_within_the_limits() {
     let mut world = LiveWorld::empty(StoreKind::Embedded).await;
     let listener = "[listener]\naddress = \"127.0.0.1:0\"\nh2c = true\nbody_timeout = \"2s\"\n";
     let routes = [LiveWorld::http2_route("pay").set("max_body", "\"1KiB\"")];
-    world.add_gateway(&world.policy(&routes).section(listener)).await;
+    world.add_gateway(&world.policy(&routes).section(listener).edition_1()).await;
     let grpc = Protocol::Grpc;
     let request = grpc.request(&world, "pay");
     let mut reader = upload(&world, grpc, &request, 3).await;
@@ -78,7 +79,7 @@ async fn a_buffered_client_stream_is_one_request_if_it_ends_within_the_limits() 
 async fn a_conversation_passes_without_a_key_if_the_route_allows_it_and_in_shadow_mode() {
     let keyless = |name| LiveWorld::http2_route(name).set("missing_key", "\"forward\"");
     let routes = [
-        keyless("buffer"),
+        keyless("buffer").set("stream", "{ client_streams = \"buffer\" }"),
         keyless("refuse").set("stream", REFUSE),
         LiveWorld::http2_route("shadow").set("mode", "\"shadow\"").set("stream", REFUSE),
         LiveWorld::http2_route("strict").set("stream", REFUSE),

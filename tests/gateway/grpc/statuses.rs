@@ -41,7 +41,7 @@ async fn each_status_counts_like_its_http_equivalent() {
     }
 }
 
-case!(on both,
+case!(on all,
     /// It stays one header block, also in a replay: a client that has seen a head does not retry.
     async fn a_status_in_the_only_header_block_counts_the_same(store) {
         let world = LiveWorld::start(store, &[LiveWorld::http2_route("pay")]).await;
@@ -135,7 +135,7 @@ async fn an_error_of_unary_connect_or_of_a_proxy_counts_by_its_http_status() {
         (409, "aborted", "replayed"),
         (429, "resource_exhausted", RUNS),
         (499, "canceled", "unknown"),
-        (503, "unavailable", RUNS),
+        (503, "unavailable", "unknown"),
         (504, "deadline_exceeded", "unknown"),
     ] {
         let request = unary_fails(&world, "pay", status, name).await;

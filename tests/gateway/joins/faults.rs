@@ -26,7 +26,7 @@ async fn until_asked(world: &LiveWorld) {
     .await;
 }
 
-case!(on both,
+case!(on all,
     async fn a_broken_stream_is_broken_for_every_reader(store) {
         let world = LiveWorld::with_peer(store, &[waiting("chat")]).await;
         let request = world.request("chat");

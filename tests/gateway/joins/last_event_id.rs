@@ -25,7 +25,7 @@ const STREAMS: &[(&str, &str)] = &[
 
 const LAST: &str = "id: 9\ndata: last\n\n";
 
-case!(on both,
+case!(on all,
     /// Each stream is sent whole, and byte by byte. So a CRLF and an id are also split between pieces.
     async fn a_retry_gets_what_follows_its_last_event(store) {
         let world = LiveWorld::with_peer(store, &[waiting("chat")]).await;
@@ -57,7 +57,7 @@ case!(on both,
     }
 );
 
-case!(on both,
+case!(on all,
     async fn an_id_that_is_not_in_the_stream_gives_everything(store) {
         let world = LiveWorld::with_peer(store, &[waiting("chat")]).await;
         let beginning = "id: 7\ndata: a\n\nid\ndata: b\n\n";

@@ -7,7 +7,7 @@ use oncegate_test_support::{StoreKind, case};
 use super::{gzip_pieces, waiting};
 use crate::streams::{EVENTS, ONE, THREE, TWO, begin, event_of};
 
-case!(on both,
+case!(on all,
     /// Some retries come before the head, some after two events, and the first client leaves.
     async fn retries_get_the_beginning_and_then_the_rest_live(store) {
         let world = LiveWorld::with_peer(store, &[waiting("chat")]).await;
@@ -61,7 +61,7 @@ case!(on both,
     }
 );
 
-case!(on both,
+case!(on all,
     /// No retry may fall between the running stream and its record.
     async fn a_retry_at_the_moment_of_the_end_gets_the_whole_stream(store) {
         let world = LiveWorld::with_peer(store, &[waiting("chat")]).await;
@@ -109,7 +109,7 @@ async fn a_large_stream_reaches_another_gateway_whole_and_in_order() {
     assert!(world.retry(&request).await.body == first.body, "another replay");
 }
 
-case!(on both,
+case!(on all,
     /// A client that does not accept the coding must never get it.
     async fn a_compressed_stream_is_joined_and_replayed_in_a_coding_that_the_retry_accepts(store) {
         let world = LiveWorld::with_peer(store, &[waiting("chat")]).await;
@@ -212,4 +212,17 @@ async fn a_stream_has_at_most_a_hundred_readers() {
     for reader in joined {
         reader.finish().await.is_replay_of(&first);
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn on_postgres_a_retry_at_another_gateway_gets_the_whole_stream_at_its_end() {
+    let mut world = LiveWorld::start(StoreKind::Postgres, &[waiting("chat")]).await;
+    world.add_gateway(&world.policy(&[waiting("chat")])).await;
+    let request = world.request("chat");
+    let (first, mut call) = begin(&world, Http1, &request).await;
+    let mut retry = Reader::open(Http1, world.gateways[1].address(), &request).await;
+    retry.stays_silent().await;
+    call.send(TWO).await;
+    call.end().await;
+    retry.finish().await.is_replay_of(&first.finish().await);
 }

@@ -1,4 +1,6 @@
 //! Retries that join a running stream, at the executing gateway and at another one.
+//!
+//! Some tests name their store, because a join uses the memory of one gateway, or the channels of Redis.
 
 mod faults;
 mod last_event_id;

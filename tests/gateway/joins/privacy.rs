@@ -12,9 +12,9 @@ use parking_lot::Mutex;
 use super::waiting;
 use crate::streams::{EVENTS, ONE, TWO, begin};
 
-case!(on both,
+case!(on all,
     async fn another_body_or_another_caller_never_joins(store) {
-        let routes = [waiting("chat").scope_header("X-Account"), LiveWorld::route("conflict")];
+        let routes = [waiting("chat").scope_header("X-Account"), LiveWorld::route("conflict").without_waiting()];
         let mut world = LiveWorld::with_peer(store, &routes).await;
         let request = world.request("chat");
         let of = |account: &str| request.clone().header("X-Account", account);
@@ -47,7 +47,7 @@ case!(on both,
     }
 );
 
-case!(on both,
+case!(on all,
     async fn a_joined_retry_gets_no_cookie_and_no_header_that_a_replay_drops(store) {
         let route = waiting("chat").set("replay_drop", "[\"X-Shard\"]");
         let world = LiveWorld::with_peer(store, &[route]).await;

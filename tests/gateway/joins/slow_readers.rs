@@ -12,7 +12,7 @@ const PIECE: usize = 64 << 10;
 /// Together, far more than the gateway buffers for an HTTP/2 client.
 const PIECES: usize = 32;
 
-case!(on both,
+case!(on all,
     /// The first client stalls, and one retry at each gateway. They get everything afterwards.
     async fn stalled_readers_delay_neither_a_quick_one_nor_the_record(store) {
         let world = LiveWorld::with_peer(store, &[waiting("chat").set("max_answer", "\"4MiB\"")]).await;

@@ -46,7 +46,7 @@ case!(on all, async fn earlier_records_are_found_and_new_ones_are_not_shared(sto
     gateway.reload_refused(without_accounts(&upstream), "would run again").await;
 });
 
-case!(on shared, async fn a_retry_runs_once_while_a_gateway_has_the_old_policy(store) {
+case!(on shared because "it needs two gateways", async fn a_retry_runs_once_while_a_gateway_has_the_old_policy(store) {
     let world = World::start(store, without_accounts).await;
     let (old, new) = (&world.gateway, &Gateway::start(&world.store, with_accounts(&world.upstream)).await);
     for (key, account, one, other) in [

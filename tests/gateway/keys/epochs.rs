@@ -9,7 +9,7 @@ use oncegate_test_support::redis_wire::RedisWire;
 use oncegate_test_support::wait::until;
 use oncegate_test_support::world::BODY;
 use oncegate_test_support::{
-    Answer, Gate, Gateway, Policy, Reply, Request, Route, Store, Upstream,
+    Answer, Gate, Gateway, Policy, Reply, Request, Route, Store, Upstream, case,
 };
 
 use crate::common::utc;
@@ -117,88 +117,92 @@ fn assert_one_ran(one: &Answer, two: &Answer) {
     }
 }
 
-/// A key from before the reload is found after it. A key from during the overlap is found by both
-/// policies, also in a gateway that still has the old one.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn fault_l3_a_retry_that_straddles_the_reload_finds_its_record() {
-    for change in CHANGES {
-        let upstream = Upstream::start().await;
-        let store = Store::redis();
-        let still_old = Gateway::start(&store, old(&upstream)).await;
-        let gateway = Gateway::start(&store, old(&upstream)).await;
-        let first = gateway.send(pay("before")).await;
-        first.is_fresh(201);
+case!(on all,
+    /// A key from before the reload is found after it. A key from during the overlap is found by both
+    /// policies, also in a gateway that still has the old one.
+    async fn fault_l3_a_retry_that_straddles_the_reload_finds_its_record(kind) {
+        for change in CHANGES {
+            let upstream = Upstream::start().await;
+            let store = Store::start(kind);
+            let still_old = Gateway::start(&store, old(&upstream)).await;
+            let gateway = Gateway::start(&store, old(&upstream)).await;
+            let first = gateway.send(pay("before")).await;
+            first.is_fresh(201);
 
-        gateway.reload(overlapping(&upstream, change, LONG)).await;
-        gateway.send(pay("before")).await.is_replay_of(&first);
-        let status = gateway.status().await;
-        let note = status["last_reload"]["notes"][0].to_string();
-        assert!(note.contains("what it said before counts until"), "{change:?}: {status}");
-        let old_route = still_old.status().await["routes"][0].take();
-        let route = &status["routes"][0];
-        assert_eq!(route["overlap"]["epoch_digest"], old_route["epoch_digest"], "{change:?}");
-        assert_ne!(route["epoch_digest"], old_route["epoch_digest"], "{change:?}");
+            gateway.reload(overlapping(&upstream, change, LONG)).await;
+            gateway.send(pay("before")).await.is_replay_of(&first);
+            let status = gateway.status().await;
+            let note = status["last_reload"]["notes"][0].to_string();
+            assert!(note.contains("what it said before counts until"), "{change:?}: {status}");
+            let old_route = still_old.status().await["routes"][0].take();
+            let route = &status["routes"][0];
+            assert_eq!(route["overlap"]["epoch_digest"], old_route["epoch_digest"], "{change:?}");
+            assert_ne!(route["epoch_digest"], old_route["epoch_digest"], "{change:?}");
 
-        let second = gateway.send(pay("during")).await;
-        second.is_fresh(201);
-        gateway.send(pay("during")).await.is_replay_of(&second);
-        still_old.send(pay("during")).await.is_replay_of(&second);
-        // A gateway with only the new policy finds the record too. A changed fingerprint is the
-        // exception: both rules share one record, which has the old fingerprint during the overlap.
-        if change != Change::Fingerprint {
-            let all_new = start_forgetting_keys(&store, new(&upstream, change)).await;
-            all_new.send(pay("during")).await.is_replay_of(&second);
-        }
-        let third = still_old.send(pay("elsewhere")).await;
-        gateway.send(pay("elsewhere")).await.is_replay_of(third.is_fresh(201));
-        assert_eq!(upstream.runs(), 3, "{change:?}");
-    }
-}
-
-/// Two concurrent attempts go to a gateway with the old policy and to one with the new policy.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn fault_l3_gateways_on_either_side_of_the_reload_race_and_one_runs() {
-    for change in CHANGES {
-        let upstream = Upstream::start().await;
-        let store = Store::redis();
-        let before = Gateway::start(&store, old(&upstream)).await;
-        let after = Gateway::start(&store, overlapping(&upstream, change, LONG)).await;
-        for round in 0..ROUNDS {
-            let key = format!("round-{round}");
-            let (one, two) = match round % 2 {
-                0 => (&before, &after),
-                _ => (&after, &before),
-            };
-            let (one, two) = (one.spawn_send(pay(&key)), two.spawn_send(pay(&key)));
-            let one = one.await.expect("the client lives");
-            assert_one_ran(&one, &two.await.expect("the client lives"));
-            assert_eq!(upstream.runs(), round + 1, "{change:?}");
+            let second = gateway.send(pay("during")).await;
+            second.is_fresh(201);
+            gateway.send(pay("during")).await.is_replay_of(&second);
+            still_old.send(pay("during")).await.is_replay_of(&second);
+            // A gateway with only the new policy finds the record too. A changed fingerprint is the
+            // exception: both rules share one record, which has the old fingerprint during the overlap.
+            if change != Change::Fingerprint {
+                let all_new = start_forgetting_keys(&store, new(&upstream, change)).await;
+                all_new.send(pay("during")).await.is_replay_of(&second);
+            }
+            let third = still_old.send(pay("elsewhere")).await;
+            gateway.send(pay("elsewhere")).await.is_replay_of(third.is_fresh(201));
+            assert_eq!(upstream.runs(), 3, "{change:?}");
         }
     }
-}
+);
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn fault_l3_an_attempt_under_one_policy_is_in_progress_under_the_other() {
-    for change in CHANGES {
-        let upstream = Upstream::start().await;
-        let store = Store::redis();
-        let before = Gateway::start(&store, old(&upstream)).await;
-        let after = Gateway::start(&store, overlapping(&upstream, change, LONG)).await;
-        for (n, (running, retrying)) in
-            [(&before, &after), (&after, &before)].into_iter().enumerate()
-        {
-            let gate = Gate::new();
-            upstream.next(Reply::counted(n + 1).held_by(&gate));
-            let first = running.spawn_send(pay(&format!("held-{n}")));
-            upstream.until_runs(n + 1).await;
-            retrying.send(pay(&format!("held-{n}"))).await.is_in_progress();
-            gate.open();
-            let first = first.await.expect("the client lives");
-            retrying.send(pay(&format!("held-{n}"))).await.is_replay_of(first.is_fresh(201));
+case!(on shared because "it needs two gateways",
+    /// Two concurrent attempts go to a gateway with the old policy and to one with the new policy.
+    async fn fault_l3_gateways_on_either_side_of_the_reload_race_and_one_runs(kind) {
+        for change in CHANGES {
+            let upstream = Upstream::start().await;
+            let store = Store::start(kind);
+            let before = Gateway::start(&store, old(&upstream)).await;
+            let after = Gateway::start(&store, overlapping(&upstream, change, LONG)).await;
+            for round in 0..ROUNDS {
+                let key = format!("round-{round}");
+                let (one, two) = match round % 2 {
+                    0 => (&before, &after),
+                    _ => (&after, &before),
+                };
+                let (one, two) = (one.spawn_send(pay(&key)), two.spawn_send(pay(&key)));
+                let one = one.await.expect("the client lives");
+                assert_one_ran(&one, &two.await.expect("the client lives"));
+                assert_eq!(upstream.runs(), round + 1, "{change:?}");
+            }
         }
-        assert_eq!(upstream.runs(), 2, "{change:?}");
     }
-}
+);
+
+case!(on shared because "it needs two gateways",
+    async fn fault_l3_an_attempt_under_one_policy_is_in_progress_under_the_other(kind) {
+        for change in CHANGES {
+            let upstream = Upstream::start().await;
+            let store = Store::start(kind);
+            let before = Gateway::start(&store, old(&upstream).without_waiting()).await;
+            let after =
+                Gateway::start(&store, overlapping(&upstream, change, LONG).without_waiting()).await;
+            for (n, (running, retrying)) in
+                [(&before, &after), (&after, &before)].into_iter().enumerate()
+            {
+                let gate = Gate::new();
+                upstream.next(Reply::counted(n + 1).held_by(&gate));
+                let first = running.spawn_send(pay(&format!("held-{n}")));
+                upstream.until_runs(n + 1).await;
+                retrying.send(pay(&format!("held-{n}"))).await.is_in_progress();
+                gate.open();
+                let first = first.await.expect("the client lives");
+                retrying.send(pay(&format!("held-{n}"))).await.is_replay_of(first.is_fresh(201));
+            }
+            assert_eq!(upstream.runs(), 2, "{change:?}");
+        }
+    }
+);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_waiting_caller_is_woken_across_the_reload() {
@@ -328,35 +332,36 @@ async fn a_new_route_that_takes_requests_from_another_needs_an_overlap() {
     assert_eq!(upstream.runs(), 1);
 }
 
-/// If only the old rule finds a key and a scope in a request, the old rule applies.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_that_has_not_changed_is_served_by_the_old_rule() {
-    for change in [Change::Scope, Change::Plugin] {
-        let upstream = Upstream::start().await;
-        let store = Store::redis();
-        let before = Gateway::start(&store, old(&upstream)).await;
-        let after = Gateway::start(&store, overlapping(&upstream, change, LONG)).await;
-        let request = |id: &str| {
-            Request::post(PAYMENTS)
-                .header("X-Request-Id", format!("\"{id}\""))
-                .header("X-Tenant", "tenant-1")
-                .json(BODY)
-        };
-        let first = before.send(request("one")).await;
-        after.send(request("one")).await.is_replay_of(first.is_fresh(201));
-        let second = after.send(request("two")).await;
-        before.send(request("two")).await.is_replay_of(second.is_fresh(201));
-        assert_eq!(upstream.runs(), 2, "{change:?}");
-        // If only the new rule does, the new rule applies.
-        let modern = Request::post(PAYMENTS)
-            .key("\"k\"")
-            .header("X-Account", "account-1")
-            .header("X-Tenant", if change == Change::Scope { "" } else { "tenant-1" })
-            .header("X-Request-Id", if change == Change::Scope { "\"k\"" } else { "" })
-            .json(BODY);
-        after.send(modern).await.is_fresh(201);
+case!(on shared because "it needs two gateways",
+    /// If only the old rule finds a key and a scope in a request, the old rule applies.
+    async fn a_client_that_has_not_changed_is_served_by_the_old_rule(kind) {
+        for change in [Change::Scope, Change::Plugin] {
+            let upstream = Upstream::start().await;
+            let store = Store::start(kind);
+            let before = Gateway::start(&store, old(&upstream)).await;
+            let after = Gateway::start(&store, overlapping(&upstream, change, LONG)).await;
+            let request = |id: &str| {
+                Request::post(PAYMENTS)
+                    .header("X-Request-Id", format!("\"{id}\""))
+                    .header("X-Tenant", "tenant-1")
+                    .json(BODY)
+            };
+            let first = before.send(request("one")).await;
+            after.send(request("one")).await.is_replay_of(first.is_fresh(201));
+            let second = after.send(request("two")).await;
+            before.send(request("two")).await.is_replay_of(second.is_fresh(201));
+            assert_eq!(upstream.runs(), 2, "{change:?}");
+            // If only the new rule does, the new rule applies.
+            let modern = Request::post(PAYMENTS)
+                .key("\"k\"")
+                .header("X-Account", "account-1")
+                .header("X-Tenant", if change == Change::Scope { "" } else { "tenant-1" })
+                .header("X-Request-Id", if change == Change::Scope { "\"k\"" } else { "" })
+                .json(BODY);
+            after.send(modern).await.is_fresh(201);
+        }
     }
-}
+);
 
 /// The gateway's script calls since the last count.
 fn script_calls(wire: &RedisWire) -> usize {

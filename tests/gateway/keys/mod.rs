@@ -1,4 +1,7 @@
 //! How a request finds its record: credentials, derived keys, and changes of the rule.
+//!
+//! Some tests name their store, because a key is made before the store is asked, and faults are injected with the
+//! protocol of Redis.
 
 mod accounts;
 mod added_accounts;

@@ -1,4 +1,6 @@
 //! Client connections: TLS, HTTP versions, strict parsing, and limits.
+//!
+//! Some tests name their store, because connections and their limits do not depend on it.
 
 mod connections;
 mod expect_continue;

@@ -13,9 +13,7 @@ const GROWTH_BYTES_MAX: u64 = 16 << 20;
 async fn send(request: Request, reply: Reply) -> u16 {
     let world = World::start(StoreKind::Embedded, |upstream| {
         let route = Route::guarded(OPERATION, PAYMENTS);
-        Policy::with(upstream)
-            .section("edition = 2")
-            .route(route.set("fingerprint", r#"{ mode = "media-type" }"#))
+        Policy::with(upstream).route(route.set("fingerprint", r#"{ mode = "media-type" }"#))
     })
     .await;
     world.pay("\"first\"").await.is_fresh(201);

@@ -8,7 +8,7 @@ use oncegate_test_support::policy::OPERATION;
 use oncegate_test_support::upstream::End;
 use oncegate_test_support::world::{KEY, payment};
 use oncegate_test_support::{
-    Answer, Gateway, Policy, Reply, Request, Route, Store, StoreKind, Upstream,
+    Answer, Gateway, Policy, Reply, Request, Route, Store, StoreKind, Upstream, case,
 };
 use serde_json::{Value, json};
 
@@ -259,39 +259,40 @@ async fn every_answer_has_the_shape_that_the_document_gives() {
     assert!(missing.is_empty(), "never tried: {missing:#?}");
 }
 
-/// A running key cannot be forgotten.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_forgotten_key_runs_again() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let audit = directory.path().join("audit.jsonl");
-    let (upstream, store) = (Upstream::start().await, Store::start(StoreKind::Embedded));
-    let gateway = oncegate_test_support::gateway::Launch::new(&store, Policy::payments(&upstream))
-        .env("ONCEGATE_ADMIN__AUDIT_LOG", &audit.display().to_string())
-        .start()
-        .await;
-    let forget = async |fence: Option<u64>| {
-        let found = Request::post("/keys/find")
-            .json(&json!({ "operation": OPERATION, "key": KEY }).to_string());
-        let found: Value = serde_json::from_slice(&gateway.admin(&found).await.body).expect("JSON");
-        let path = format!("/keys/{}/forget", found["identity"].as_str().expect("an identity"));
-        let request = json!({ "by": "ana", "note": "a test payment", "fence": fence });
-        gateway.admin(&Request::post(&path).json(&request.to_string())).await
-    };
-    let gate = oncegate_test_support::Gate::new();
-    upstream.next(Reply::counted(1).held_by(&gate));
-    let running = gateway.spawn_send(payment(KEY));
-    upstream.until_runs(1).await;
-    assert_eq!(forget(None).await.has_code(409, "not-unsettled")["state"], "dispatched");
-    gate.open();
-    running.await.expect("the client lives").is_fresh(201);
-    forget(Some(7)).await.has_code(409, "fence-moved");
-    assert_eq!(forget(None).await.status, 200);
-    gateway.send(payment(KEY)).await.is_fresh(201);
-    assert_eq!(upstream.runs(), 2);
-    let lines = audit_lines(&audit);
-    let outcomes: Vec<&Value> = lines.iter().map(|line| &line["outcome"]).collect();
-    assert_eq!(outcomes, [&json!("forgotten"), &Value::Null, &json!("forgotten")], "{lines:?}");
-}
+case!(on all,
+    /// A running key cannot be forgotten.
+    async fn a_forgotten_key_runs_again(kind) {
+        let directory = tempfile::tempdir().expect("a directory");
+        let audit = directory.path().join("audit.jsonl");
+        let (upstream, store) = (Upstream::start().await, Store::start(kind));
+        let gateway = oncegate_test_support::gateway::Launch::new(&store, Policy::payments(&upstream))
+            .env("ONCEGATE_ADMIN__AUDIT_LOG", &audit.display().to_string())
+            .start()
+            .await;
+        let forget = async |fence: Option<u64>| {
+            let found = Request::post("/keys/find")
+                .json(&json!({ "operation": OPERATION, "key": KEY }).to_string());
+            let found: Value = serde_json::from_slice(&gateway.admin(&found).await.body).expect("JSON");
+            let path = format!("/keys/{}/forget", found["identity"].as_str().expect("an identity"));
+            let request = json!({ "by": "ana", "note": "a test payment", "fence": fence });
+            gateway.admin(&Request::post(&path).json(&request.to_string())).await
+        };
+        let gate = oncegate_test_support::Gate::new();
+        upstream.next(Reply::counted(1).held_by(&gate));
+        let running = gateway.spawn_send(payment(KEY));
+        upstream.until_runs(1).await;
+        assert_eq!(forget(None).await.has_code(409, "not-unsettled")["state"], "dispatched");
+        gate.open();
+        running.await.expect("the client lives").is_fresh(201);
+        forget(Some(7)).await.has_code(409, "fence-moved");
+        assert_eq!(forget(None).await.status, 200);
+        gateway.send(payment(KEY)).await.is_fresh(201);
+        assert_eq!(upstream.runs(), 2);
+        let lines = audit_lines(&audit);
+        let outcomes: Vec<&Value> = lines.iter().map(|line| &line["outcome"]).collect();
+        assert_eq!(outcomes, [&json!("forgotten"), &Value::Null, &json!("forgotten")], "{lines:?}");
+    }
+);
 
 /// A client that validates responses by this document must work with a release that has more
 /// members.

@@ -3,7 +3,7 @@
 use oncegate_test_support::gateway::Launch;
 use oncegate_test_support::policy::{OPERATION, PAYMENTS};
 use oncegate_test_support::wait::until;
-use oncegate_test_support::{Gateway, Policy, Route, Store, StoreKind, Upstream, operator};
+use oncegate_test_support::{Gateway, Policy, Route, Store, StoreKind, Upstream, case, operator};
 use serde_json::{Value, json};
 
 async fn start(name: &str, store: &Store, policy: Policy) -> Gateway {
@@ -28,29 +28,30 @@ async fn differences(gateway: &Gateway) -> Vec<String> {
     pairs(gateway, "differences", ["what", "can_run_twice"]).await
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn gateways_are_listed_as_running_stopped_or_silent() {
-    let (upstream, store) = (Upstream::start().await, Store::redis());
-    let policy = || Policy::payments(&upstream);
-    let (a, b, c) = tokio::join!(
-        start("a", &store, policy()),
-        start("b", &store, policy()),
-        start("c", &store, policy())
-    );
-    assert_eq!(states(&a).await, ["a running", "b running", "c running"]);
-    assert_eq!(pairs(&b, "gateways", ["name", "is_this"]).await, ["a false", "b true", "c false"]);
-    b.terminate().await;
-    c.pause();
-    let until_listed = async |expected: [&str; 3]| {
-        until("the states", async || (states(&a).await == expected).then_some(())).await;
-    };
-    until_listed(["a running", "c silent", "b stopped"]).await;
-    assert_eq!(a.metrics().await.sum("oncegate_fleet_gateways", &[("state", "silent")]), 1);
-    c.resume();
-    until_listed(["a running", "c running", "b stopped"]).await;
-    let listed = fleet(&a).await;
-    assert!(listed["has_unlisted"] == false && differences(&a).await.is_empty(), "{listed}");
-}
+case!(on shared because "it needs two gateways",
+    async fn gateways_are_listed_as_running_stopped_or_silent(kind) {
+        let (upstream, store) = (Upstream::start().await, Store::start(kind));
+        let policy = || Policy::payments(&upstream);
+        let (a, b, c) = tokio::join!(
+            start("a", &store, policy()),
+            start("b", &store, policy()),
+            start("c", &store, policy())
+        );
+        assert_eq!(states(&a).await, ["a running", "b running", "c running"]);
+        assert_eq!(pairs(&b, "gateways", ["name", "is_this"]).await, ["a false", "b true", "c false"]);
+        b.terminate().await;
+        c.pause();
+        let until_listed = async |expected: [&str; 3]| {
+            until("the states", async || (states(&a).await == expected).then_some(())).await;
+        };
+        until_listed(["a running", "c silent", "b stopped"]).await;
+        assert_eq!(a.metrics().await.sum("oncegate_fleet_gateways", &[("state", "silent")]), 1);
+        c.resume();
+        until_listed(["a running", "c running", "b stopped"]).await;
+        let listed = fleet(&a).await;
+        assert!(listed["has_unlisted"] == false && differences(&a).await.is_empty(), "{listed}");
+    }
+);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_killed_holder_of_an_embedded_store_is_silent_at_once() {
@@ -127,23 +128,24 @@ async fn a_setting_that_only_one_gateway_uses_is_a_difference_for_both() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn another_secret_is_dangerous_unless_it_is_the_former_one() {
-    let (upstream, store) = (Upstream::start().await, Store::redis());
-    let (old, new) = ("the secret of last year", "the secret of this year");
-    let with = |secret, former| {
-        let launch = Launch::new(&store, Policy::payments(&upstream));
-        let launch = launch.env("ONCEGATE_SECRETS__FINGERPRINT", secret);
-        launch.env("ONCEGATE_SECRETS__FINGERPRINT_FORMER", former).start()
-    };
-    let first = with(old, "").await;
-    for (former, expected) in [(old, "secrets.fingerprint false"), ("", "secrets.fingerprint true")]
-    {
-        let second = with(new, former).await;
-        assert_eq!(differences(&first).await, [expected]);
-        second.terminate().await;
+case!(on shared because "it needs two gateways",
+    async fn another_secret_is_dangerous_unless_it_is_the_former_one(kind) {
+        let (upstream, store) = (Upstream::start().await, Store::start(kind));
+        let (old, new) = ("the secret of last year", "the secret of this year");
+        let with = |secret, former| {
+            let launch = Launch::new(&store, Policy::payments(&upstream));
+            let launch = launch.env("ONCEGATE_SECRETS__FINGERPRINT", secret);
+            launch.env("ONCEGATE_SECRETS__FINGERPRINT_FORMER", former).start()
+        };
+        let first = with(old, "").await;
+        for (former, expected) in [(old, "secrets.fingerprint false"), ("", "secrets.fingerprint true")]
+        {
+            let second = with(new, former).await;
+            assert_eq!(differences(&first).await, [expected]);
+            second.terminate().await;
+        }
     }
-}
+);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_earlier_release_is_reported_when_it_writes_again() {

@@ -10,7 +10,7 @@ use oncegate_test_support::redis_wire::RedisWire;
 use oncegate_test_support::upstream::End;
 use oncegate_test_support::world::{KEY, payment};
 use oncegate_test_support::{
-    Gateway, Policy, Reply, Request, Route, Store, StoreKind, Upstream, World,
+    Gateway, Policy, Reply, Request, Route, Store, StoreKind, Upstream, World, case,
 };
 use serde_json::Value;
 
@@ -41,18 +41,19 @@ async fn an_unknown_key_among_thousands_is_listed_with_few_redis_commands() {
     assert_eq!(count_listed_keys(&gateway, 1000).await, RECORDS + 2);
 }
 
-#[tokio::test]
-async fn paging_reaches_every_key() {
-    let world = World::payments(StoreKind::Embedded).await;
-    for n in 0..5 {
-        world.pay(format!("\"{n}\"")).await.is_fresh(201);
+case!(on all,
+    async fn paging_reaches_every_key(store) {
+        let world = World::payments(store).await;
+        for n in 0..5 {
+            world.pay(format!("\"{n}\"")).await.is_fresh(201);
+        }
+        for limit in [1, 2, 5, 6] {
+            assert_eq!(count_listed_keys(&world.gateway, limit).await, 5, "{limit} at a time");
+        }
+        let wrong = world.gateway.ask("/keys?from=nowhere").await;
+        assert_eq!(wrong.status, 400, "{wrong:?}");
     }
-    for limit in [1, 2, 5, 6] {
-        assert_eq!(count_listed_keys(&world.gateway, limit).await, 5, "{limit} at a time");
-    }
-    let wrong = world.gateway.ask("/keys?from=nowhere").await;
-    assert_eq!(wrong.status, 400, "{wrong:?}");
-}
+);
 
 /// Counts the records that `/keys` lists, page by page.
 async fn count_listed_keys(gateway: &Gateway, limit: usize) -> usize {

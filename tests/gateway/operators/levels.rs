@@ -3,7 +3,7 @@
 use oncegate_test_support::operator::command;
 use oncegate_test_support::wait::until;
 use oncegate_test_support::world::KEY;
-use oncegate_test_support::{Gateway, Policy, Request, Route, Store, Upstream};
+use oncegate_test_support::{Gateway, Policy, Request, Route, Store, Upstream, case};
 use serde_json::{Value, json};
 
 const GAUGE: &str = "oncegate_receipts_distrusted";
@@ -30,44 +30,45 @@ async fn gauges(gateway: &Gateway) -> Vec<String> {
     text.lines().filter_map(|line| line.strip_prefix(GAUGE)).map(str::to_owned).collect()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn another_gateway_shows_that_a_route_has_fallen_back_and_why() {
-    let (upstream, store) = (Upstream::start().await, Store::redis());
-    let first = Gateway::start(&store, policy(&upstream, "true")).await;
-    let second = Gateway::start(&store, policy(&upstream, "true")).await;
-    for path in ["/status", "/routes"] {
-        assert_eq!(
-            levels(&second, path).await,
-            json!(["at-most-once", "exactly-once", null, null])
-        );
-    }
-    assert_eq!(gauges(&second).await, ["{operation=\"order\"} 0"]);
-    assert_eq!(second.status().await["route_warnings"], json!([]));
+case!(on shared because "it needs two gateways",
+    async fn another_gateway_shows_that_a_route_has_fallen_back_and_why(kind) {
+        let (upstream, store) = (Upstream::start().await, Store::start(kind));
+        let first = Gateway::start(&store, policy(&upstream, "true")).await;
+        let second = Gateway::start(&store, policy(&upstream, "true")).await;
+        for path in ["/status", "/routes"] {
+            assert_eq!(
+                levels(&second, path).await,
+                json!(["at-most-once", "exactly-once", null, null])
+            );
+        }
+        assert_eq!(gauges(&second).await, ["{operation=\"order\"} 0"]);
+        assert_eq!(second.status().await["route_warnings"], json!([]));
 
-    // This upstream confirms no receipt.
-    first.send(Request::post("/orders").key(KEY).json("{}")).await;
-    until("the fallback", async || {
-        (levels(&second, "/routes").await[1] == "fallen-back").then_some(())
-    })
-    .await;
-    assert_eq!(gauges(&second).await, ["{operation=\"order\"} 1"]);
-    let status = command(&second, &["status"], &[]);
-    assert_eq!(status.code, Some(0), "{status:?}");
-    for text in [
-        "\nwarning      order: This route has fallen back",
-        "did not confirm the receipt",
-        "to payments, fallen back to at most once\n",
-    ] {
-        assert!(status.out.contains(text), "{text}: {status:?}");
-    }
+        // This upstream confirms no receipt.
+        first.send(Request::post("/orders").key(KEY).json("{}")).await;
+        until("the fallback", async || {
+            (levels(&second, "/routes").await[1] == "fallen-back").then_some(())
+        })
+        .await;
+        assert_eq!(gauges(&second).await, ["{operation=\"order\"} 1"]);
+        let status = command(&second, &["status"], &[]);
+        assert_eq!(status.code, Some(0), "{status:?}");
+        for text in [
+            "\nwarning      order: This route has fallen back",
+            "did not confirm the receipt",
+            "to payments, fallen back to at most once\n",
+        ] {
+            assert!(status.out.contains(text), "{text}: {status:?}");
+        }
 
-    // The advice of the warning works.
-    second.reload(policy(&upstream, "false")).await;
-    assert_eq!(gauges(&second).await, [""; 0]);
-    second.reload(policy(&upstream, "true")).await;
-    until("the reset", async || {
-        (levels(&first, "/status").await[1] == "exactly-once").then_some(())
-    })
-    .await;
-    assert_eq!(second.status().await["route_warnings"], json!([]));
-}
+        // The advice of the warning works.
+        second.reload(policy(&upstream, "false")).await;
+        assert_eq!(gauges(&second).await, [""; 0]);
+        second.reload(policy(&upstream, "true")).await;
+        until("the reset", async || {
+            (levels(&first, "/status").await[1] == "exactly-once").then_some(())
+        })
+        .await;
+        assert_eq!(second.status().await["route_warnings"], json!([]));
+    }
+);

@@ -6,7 +6,7 @@ use oncegate_test_support::policy::OPERATION;
 use oncegate_test_support::upstream::End;
 use oncegate_test_support::world::{BODY, KEY, payment};
 use oncegate_test_support::{
-    Gateway, Policy, Reply, Request, Route, Store, StoreKind, Upstream, World,
+    Gateway, Policy, Reply, Request, Route, Store, StoreKind, Upstream, World, case,
 };
 use serde_json::Value;
 
@@ -47,32 +47,33 @@ async fn steps_are_timed_by_operation_where_the_policy_asks_for_it() {
     }
 }
 
-/// The size of a total does not grow with the number of hours.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_ledger_can_be_summed_by_day_and_in_total() {
-    const HOURS: usize = 50;
-    const OPERATIONS: usize = 40;
-    let (upstream, store) = (Upstream::start().await, Store::redis());
-    let gateway = Gateway::start(&store, Policy::payments(&upstream)).await;
-    large::fill_ledger(&store, HOURS, OPERATIONS);
-    let ask = async |by: &str| {
-        let answer = gateway.ask(&format!("/ledger?hours={}{by}", HOURS + 1)).await;
-        let ledger: Value = serde_json::from_slice(&answer.body).expect("JSON");
-        (answer.body.len(), ledger["hours"].as_array().expect("a list").clone())
-    };
-    let executions = |entries: &[Value]| {
-        let operations = entries.iter().flat_map(|entry| entry["operations"].as_array()).flatten();
-        operations.map(|operation| operation["executions"].as_u64().expect("a number")).sum::<u64>()
-    };
-    let all = (2 * HOURS * OPERATIONS) as u64;
-    let (long, hours) = ask("").await;
-    assert_eq!((hours.len(), executions(&hours)), (HOURS, all));
-    let (_, days) = ask("&by=day").await;
-    assert!((3..=4).contains(&days.len()) && executions(&days) == all, "{} days", days.len());
-    let (short, total) = ask("&by=total").await;
-    assert_eq!((total.len(), executions(&total)), (1, all));
-    assert!(short < long / 40, "{short} bytes, and {long}");
-}
+case!(on all,
+    /// The size of a total does not grow with the number of hours.
+    async fn the_ledger_can_be_summed_by_day_and_in_total(kind) {
+        const HOURS: usize = 50;
+        const OPERATIONS: usize = 40;
+        let (upstream, store) = (Upstream::start().await, Store::start(kind));
+        let gateway = Gateway::start(&store, Policy::payments(&upstream)).await;
+        large::fill_ledger(&store, HOURS, OPERATIONS);
+        let ask = async |by: &str| {
+            let answer = gateway.ask(&format!("/ledger?hours={}{by}", HOURS + 1)).await;
+            let ledger: Value = serde_json::from_slice(&answer.body).expect("JSON");
+            (answer.body.len(), ledger["hours"].as_array().expect("a list").clone())
+        };
+        let executions = |entries: &[Value]| {
+            let operations = entries.iter().flat_map(|entry| entry["operations"].as_array()).flatten();
+            operations.map(|operation| operation["executions"].as_u64().expect("a number")).sum::<u64>()
+        };
+        let all = (2 * HOURS * OPERATIONS) as u64;
+        let (long, hours) = ask("").await;
+        assert_eq!((hours.len(), executions(&hours)), (HOURS, all));
+        let (_, days) = ask("&by=day").await;
+        assert!((3..=4).contains(&days.len()) && executions(&days) == all, "{} days", days.len());
+        let (short, total) = ask("&by=total").await;
+        assert_eq!((total.len(), executions(&total)), (1, all));
+        assert!(short < long / 40, "{short} bytes, and {long}");
+    }
+);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_standard_process_metrics_are_exported() {

@@ -1,4 +1,7 @@
 //! What operators use: the admin API, commands, metrics, logs and traces.
+//!
+//! Some tests name their store, because they check what the gateway counts and prints itself, or use commands of
+//! Redis.
 
 mod activity;
 mod admin;

@@ -6,7 +6,7 @@ use std::process::Command;
 use oncegate_test_support::gateway::{Launch, binary};
 use oncegate_test_support::operator::{CommandOutput, run};
 use oncegate_test_support::world::{KEY, payment};
-use oncegate_test_support::{Policy, Reply, Store, StoreKind, Upstream, World};
+use oncegate_test_support::{Policy, Reply, Store, StoreKind, Upstream, World, case};
 
 /// Runs `oncegate status --config DIRECTORY` on a directory with only these files.
 fn status_with_files(files: &[(&str, String)]) -> CommandOutput {
@@ -69,13 +69,14 @@ async fn status_needs_no_policies() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn status_counts_the_unknown_outcomes() {
-    let world = World::payments(StoreKind::Embedded).await;
-    let admin = world.gateway.admin_address().to_string();
-    let status = || run(Command::new(binary()).args(["status", "--admin", &admin])).out;
-    assert!(status().contains("\nunknown      0"), "{}", status());
-    world.upstream.next(Reply::status(500));
-    world.gateway.send(payment(KEY)).await;
-    assert!(status().contains("\nunknown      1"), "{}", status());
-}
+case!(on all,
+    async fn status_counts_the_unknown_outcomes(store) {
+        let world = World::payments(store).await;
+        let admin = world.gateway.admin_address().to_string();
+        let status = || run(Command::new(binary()).args(["status", "--admin", &admin])).out;
+        assert!(status().contains("\nunknown      0"), "{}", status());
+        world.upstream.next(Reply::status(500));
+        world.gateway.send(payment(KEY)).await;
+        assert!(status().contains("\nunknown      1"), "{}", status());
+    }
+);

@@ -1,4 +1,6 @@
 //! Plugins: the built-in ones, the commands for authors, and failures.
+//!
+//! Some tests name their store, because a plugin never sees the store.
 
 mod authoring;
 mod built_in;

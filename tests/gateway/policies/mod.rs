@@ -1,7 +1,11 @@
 //! Loading, checking and changing policies.
+//!
+//! Some tests name their store, because the gateway reads and compares policies itself. Some change their history
+//! with commands of Redis.
 
 mod bad_config;
 mod check;
+mod editions;
 mod explain;
 mod init;
 mod init_receipts;

@@ -7,7 +7,7 @@ use oncegate_test_support::gateway::{Launch, binary};
 use oncegate_test_support::policy::{OPERATION, PAYMENTS};
 use oncegate_test_support::wait::until;
 use oncegate_test_support::world::{KEY, payment, payment_of};
-use oncegate_test_support::{Gateway, Policy, Request, Route, Store, StoreKind, Upstream};
+use oncegate_test_support::{Gateway, Policy, Request, Route, Store, StoreKind, Upstream, case};
 
 use crate::common::utc;
 
@@ -68,48 +68,50 @@ async fn a_restart_that_would_forget_keys_is_refused_and_suggests_an_overlap() {
     }
 }
 
-/// The next start compares itself with the new policies.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn forget_earlier_keys_forces_the_start_with_a_warning() {
-    let upstream = Upstream::start().await;
-    let store = Store::start(StoreKind::Embedded);
-    let gateway = Gateway::start(&store, scoped_by(&upstream, "X-Tenant")).await;
-    gateway.send(pay("before")).await.is_fresh(201);
-    assert!(gateway.terminate().await.success());
-    let launch = Launch::new(&store, scoped_by(&upstream, "X-Account")).argument(FORGET);
-    let gateway = launch.start().await;
-    gateway.until_logged(RUNS_AGAIN).await;
-    gateway.send(pay("before")).await.is_fresh(201);
-    assert!(gateway.terminate().await.success());
-    let gateway = Gateway::start(&store, scoped_by(&upstream, "X-Account")).await;
-    assert!(!gateway.log().contains(RUNS_AGAIN), "{}", gateway.log());
-    assert_eq!(upstream.runs(), 2);
-}
+case!(on all,
+    /// The next start compares itself with the new policies.
+    async fn forget_earlier_keys_forces_the_start_with_a_warning(kind) {
+        let upstream = Upstream::start().await;
+        let store = Store::start(kind);
+        let gateway = Gateway::start(&store, scoped_by(&upstream, "X-Tenant")).await;
+        gateway.send(pay("before")).await.is_fresh(201);
+        assert!(gateway.terminate().await.success());
+        let launch = Launch::new(&store, scoped_by(&upstream, "X-Account")).argument(FORGET);
+        let gateway = launch.start().await;
+        gateway.until_logged(RUNS_AGAIN).await;
+        gateway.send(pay("before")).await.is_fresh(201);
+        assert!(gateway.terminate().await.success());
+        let gateway = Gateway::start(&store, scoped_by(&upstream, "X-Account")).await;
+        assert!(!gateway.log().contains(RUNS_AGAIN), "{}", gateway.log());
+        assert_eq!(upstream.runs(), 2);
+    }
+);
 
-/// During a rollout, a gateway with the old policies may start again beside the new ones. A
-/// rollback works too, also after `overlap = "none"`.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn old_policies_start_beside_new_ones_and_after_them() {
-    let upstream = Upstream::start().await;
-    let store = Store::redis();
-    let old = Gateway::start(&store, scoped_by(&upstream, "X-Tenant")).await;
-    old.send(pay("before")).await.is_fresh(201);
-    // A rollout without an overlap stops at its first gateway.
-    let refusal = Launch::new(&store, scoped_by(&upstream, "X-Account")).refused().await;
-    assert!(refusal.log.contains(RUNS_AGAIN), "{}", refusal.log);
-    let new = Gateway::start(&store, by_account(&upstream, "\"none\"")).await;
-    new.until_logged("so a retry of an earlier key runs again").await;
-    old.kill();
-    let old = Gateway::start(&store, scoped_by(&upstream, "X-Tenant")).await;
-    old.until_logged("is served as it was before a change").await;
-    new.kill();
-    drop(old);
-    Gateway::start(&store, scoped_by(&upstream, "X-Tenant"))
-        .await
-        .send(pay("after"))
-        .await
-        .is_fresh(201);
-}
+case!(on shared because "it needs two gateways",
+    /// During a rollout, a gateway with the old policies may start again beside the new ones. A
+    /// rollback works too, also after `overlap = "none"`.
+    async fn old_policies_start_beside_new_ones_and_after_them(kind) {
+        let upstream = Upstream::start().await;
+        let store = Store::start(kind);
+        let old = Gateway::start(&store, scoped_by(&upstream, "X-Tenant")).await;
+        old.send(pay("before")).await.is_fresh(201);
+        // A rollout without an overlap stops at its first gateway.
+        let refusal = Launch::new(&store, scoped_by(&upstream, "X-Account")).refused().await;
+        assert!(refusal.log.contains(RUNS_AGAIN), "{}", refusal.log);
+        let new = Gateway::start(&store, by_account(&upstream, "\"none\"")).await;
+        new.until_logged("so a retry of an earlier key runs again").await;
+        old.kill();
+        let old = Gateway::start(&store, scoped_by(&upstream, "X-Tenant")).await;
+        old.until_logged("is served as it was before a change").await;
+        new.kill();
+        drop(old);
+        Gateway::start(&store, scoped_by(&upstream, "X-Tenant"))
+            .await
+            .send(pay("after"))
+            .await
+            .is_fresh(201);
+    }
+);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_start_is_compared_with_the_last_reload() {
@@ -150,22 +152,23 @@ async fn a_store_without_records_or_without_a_register_refuses_no_start() {
     gateway.until_logged("records of an earlier version").await;
 }
 
-/// The next hop of a request may use the same store and the same paths.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_gateway_for_another_upstream_may_share_the_store() {
-    let (upstream, other) = (Upstream::start().await, Upstream::start().await);
-    let store = Store::redis();
-    let gateway = Gateway::start(&store, scoped_by(&upstream, "X-Tenant")).await;
-    gateway.send(pay("one")).await.is_fresh(201);
-    let route = || Route::guarded("book-payment", PAYMENTS);
-    let next = Gateway::start(&store, Policy::with(&other).route(route())).await;
-    next.send(pay("one")).await.is_fresh(201);
-    assert!(!next.log().contains(RUNS_AGAIN), "{}", next.log());
-    // For the same upstream it is a change of the operation.
-    let refusal = Launch::new(&store, Policy::with(&upstream).route(route())).refused().await;
-    let wanted = "operation changed from create-payment to book-payment";
-    assert!(refusal.log.contains(wanted), "{}", refusal.log);
-}
+case!(on shared because "it needs two gateways",
+    /// The next hop of a request may use the same store and the same paths.
+    async fn a_gateway_for_another_upstream_may_share_the_store(kind) {
+        let (upstream, other) = (Upstream::start().await, Upstream::start().await);
+        let store = Store::start(kind);
+        let gateway = Gateway::start(&store, scoped_by(&upstream, "X-Tenant")).await;
+        gateway.send(pay("one")).await.is_fresh(201);
+        let route = || Route::guarded("book-payment", PAYMENTS);
+        let next = Gateway::start(&store, Policy::with(&other).route(route())).await;
+        next.send(pay("one")).await.is_fresh(201);
+        assert!(!next.log().contains(RUNS_AGAIN), "{}", next.log());
+        // For the same upstream it is a change of the operation.
+        let refusal = Launch::new(&store, Policy::with(&upstream).route(route())).refused().await;
+        let wanted = "operation changed from create-payment to book-payment";
+        assert!(refusal.log.contains(wanted), "{}", refusal.log);
+    }
+);
 
 /// A route that was removed for a while still has its records. This holds for a reload and for a
 /// restart.
@@ -221,49 +224,51 @@ fn order(number: usize) -> Request {
     Request::post("/v1/orders").json(&format!("{{\"number\":{number}}}"))
 }
 
-/// The secret is set or changed gateway by gateway. Each gateway replays what the other has
-/// executed.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_secret_is_replaced_without_forgetting() {
-    let first = format!("fingerprint = {FIRST:?}");
-    for (old, former) in [("", "none"), (first.as_str(), FIRST)] {
-        let upstream = Upstream::start().await;
-        let store = Store::redis();
-        let before = Gateway::start(&store, with_secrets(&upstream, old)).await;
-        let early = [before.send(pay("early")).await, before.send(order(1)).await];
-        let new = format!("fingerprint = {SECOND:?}\nfingerprint_former = {former:?}");
-        let after = Gateway::start(&store, with_secrets(&upstream, &new)).await;
-        after.send(pay("early")).await.is_replay_of(early[0].is_fresh(201));
-        after.send(order(1)).await.is_replay_of(early[1].is_fresh(201));
-        let late = [after.send(pay("late")).await, after.send(order(2)).await];
-        before.send(pay("late")).await.is_replay_of(late[0].is_fresh(201));
-        before.send(order(2)).await.is_replay_of(late[1].is_fresh(201));
-        after.send(payment_of_other_body("late")).await.is_mismatch();
-        assert_eq!(upstream.runs(), 4);
-        // Going back needs no setting.
-        before.kill();
-        let before = Gateway::start(&store, with_secrets(&upstream, old)).await;
-        before.send(order(2)).await.is_replay_of(&late[1]);
+case!(on shared because "it needs two gateways",
+    /// The secret is set or changed gateway by gateway. Each gateway replays what the other has
+    /// executed.
+    async fn a_secret_is_replaced_without_forgetting(kind) {
+        let first = format!("fingerprint = {FIRST:?}");
+        for (old, former) in [("", "none"), (first.as_str(), FIRST)] {
+            let upstream = Upstream::start().await;
+            let store = Store::start(kind);
+            let before = Gateway::start(&store, with_secrets(&upstream, old)).await;
+            let early = [before.send(pay("early")).await, before.send(order(1)).await];
+            let new = format!("fingerprint = {SECOND:?}\nfingerprint_former = {former:?}");
+            let after = Gateway::start(&store, with_secrets(&upstream, &new)).await;
+            after.send(pay("early")).await.is_replay_of(early[0].is_fresh(201));
+            after.send(order(1)).await.is_replay_of(early[1].is_fresh(201));
+            let late = [after.send(pay("late")).await, after.send(order(2)).await];
+            before.send(pay("late")).await.is_replay_of(late[0].is_fresh(201));
+            before.send(order(2)).await.is_replay_of(late[1].is_fresh(201));
+            after.send(payment_of_other_body("late")).await.is_mismatch();
+            assert_eq!(upstream.runs(), 4);
+            // Going back needs no setting.
+            before.kill();
+            let before = Gateway::start(&store, with_secrets(&upstream, old)).await;
+            before.send(order(2)).await.is_replay_of(&late[1]);
+        }
     }
-}
+);
 
 fn payment_of_other_body(key: &str) -> Request {
     payment_of(format!("\"{key}\""), "{\"amount\":1}")
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_secret_that_differs_from_other_gateways_is_refused_or_reported() {
-    let upstream = Upstream::start().await;
-    let store = Store::redis();
-    let without = Gateway::start(&store, with_secrets(&upstream, "")).await;
-    without.send(order(1)).await.is_fresh(201);
-    let with = with_secrets(&upstream, &format!("fingerprint = {FIRST:?}"));
-    let refusal = Launch::new(&store, &with).refused().await;
-    assert!(refusal.log.contains("`secrets.fingerprint_former`"), "{}", refusal.log);
-    assert!(refusal.log.contains("secrets changed from none to fingerprint"), "{}", refusal.log);
-    let gateway = Launch::new(&store, &with).argument(FORGET).start().await;
-    gateway.until_logged("another gateway on this store has").await;
-}
+case!(on shared because "it needs two gateways",
+    async fn a_secret_that_differs_from_other_gateways_is_refused_or_reported(kind) {
+        let upstream = Upstream::start().await;
+        let store = Store::start(kind);
+        let without = Gateway::start(&store, with_secrets(&upstream, "")).await;
+        without.send(order(1)).await.is_fresh(201);
+        let with = with_secrets(&upstream, &format!("fingerprint = {FIRST:?}"));
+        let refusal = Launch::new(&store, &with).refused().await;
+        assert!(refusal.log.contains("`secrets.fingerprint_former`"), "{}", refusal.log);
+        assert!(refusal.log.contains("secrets changed from none to fingerprint"), "{}", refusal.log);
+        let gateway = Launch::new(&store, &with).argument(FORGET).start().await;
+        gateway.until_logged("another gateway on this store has").await;
+    }
+);
 
 /// Runs `check --against store`. Returns its exit code and its output.
 fn check_against_store(store: &Store, policy: Policy) -> (Option<i32>, String) {

@@ -1,4 +1,7 @@
 //! The gateway's process: start, stop, crash and replacement.
+//!
+//! Some tests name their store, because signals, sockets and fail points are in the gateway. `crash` and `drain`
+//! try each store.
 
 mod closed_pipes;
 mod command_line;

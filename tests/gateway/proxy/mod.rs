@@ -1,4 +1,6 @@
 //! The gateway as a plain reverse proxy.
+//!
+//! Some tests name their store, because forwarding does not depend on it.
 
 mod forwarded;
 mod framing;

@@ -55,7 +55,7 @@ async fn the_first_byte_of_an_upload_does_not_wait_for_the_last() {
 async fn large_bodies_pass_whole_and_are_not_held_in_memory() {
     let world = World::start(StoreKind::Embedded, open_route).await;
     // All blocks differ, so that a lost or swapped block shows.
-    let large: Vec<u8> = (0..LARGE / 8).flat_map(|block: usize| block.to_le_bytes()).collect();
+    let large: Vec<u8> = Vec::from_iter((0..LARGE / 8).map(usize::to_le_bytes)).into_flattened();
     let before = world.gateway.memory_bytes();
     world.upstream.next(Reply::status(200).body(&large));
     let answer = world.send(Request::post(STREAM).body(&large).chunked(65_536)).await;
@@ -66,11 +66,11 @@ async fn large_bodies_pass_whole_and_are_not_held_in_memory() {
     assert!(grown < LARGE as u64 / 2, "{grown} bytes held for two bodies of {LARGE}");
 }
 
-case!(on redis,
+case!(on shared because "the embedded store cannot be down",
     /// With or without a key.
     async fn an_open_route_does_not_need_the_store(store) {
         let mut world = World::start(store, open_route).await;
-        world.store.server().kill();
+        world.store.kill();
         for run in 1..=2 {
             let answer = world.send(Request::post(STREAM).key(KEY).json(BODY)).await;
             assert_eq!(answer.status, 201, "{answer:?}");

@@ -6,12 +6,12 @@ use oncegate_test_support::wait::until;
 use oncegate_test_support::world::BODY;
 use oncegate_test_support::{Answer, Policy, Reply, Request, Upstream, World, case};
 
-use super::{no_routes, route};
+use super::route;
 
 fn policy(upstream: &Upstream) -> Policy {
     let route =
         route().set("key", "[\"body\"]").set("retention", "\"1s\"").set("keep_unknown", "\"10m\"");
-    no_routes(upstream).fingerprint("body", &["path", "body"]).route(route)
+    Policy::with(upstream).fingerprint("body", &["path", "body"]).route(route)
 }
 
 fn order() -> Request {

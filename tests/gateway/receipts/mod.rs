@@ -12,16 +12,12 @@ fn route() -> Route {
     Route::guarded(OPERATION, PAYMENTS).set("receipts", "true")
 }
 
-fn no_routes(upstream: &Upstream) -> Policy {
-    Policy::with(upstream).section("edition = 2")
-}
-
 fn without_receipts(upstream: &Upstream) -> Policy {
-    no_routes(upstream).route(route().without("receipts"))
+    Policy::with(upstream).route(route().without("receipts"))
 }
 
 fn policy(upstream: &Upstream) -> Policy {
-    no_routes(upstream).route(route())
+    Policy::with(upstream).route(route())
 }
 
 async fn has_fallen_back(gateway: &Gateway) -> bool {

@@ -8,16 +8,14 @@ use oncegate_test_support::policy::PAYMENTS;
 use oncegate_test_support::receipts::{HEADER, Shop};
 use oncegate_test_support::sender::{SECRET, standard};
 use oncegate_test_support::world::{BODY, KEY, payment, payment_of};
-use oncegate_test_support::{
-    Gateway, Policy, Reply, Request, Store, StoreKind, Upstream, World, case,
-};
+use oncegate_test_support::{Gateway, Policy, Reply, Request, Store, Upstream, World, case};
 use serde_json::{Value, json};
 
-use super::{no_routes, policy, route, without_receipts};
+use super::{policy, route, without_receipts};
 
 fn tools(upstream: &Upstream) -> Policy {
     let config = "{ tools = { pay = { header = \"Idempotency-Key\" } } }";
-    no_routes(upstream)
+    Policy::with(upstream)
         .plugin("tools", "builtin:mcp", config)
         .route(route().set("key", "[\"tools\"]"))
 }
@@ -59,12 +57,11 @@ case!(on all,
     }
 );
 
-// The embedded store cannot be away.
-case!(on shared,
+case!(on shared because "the embedded store cannot be down",
     async fn a_request_that_is_forwarded_without_the_store_has_its_receipt(store) {
         let mut world = World::start(store, |upstream| {
             let route = route().set("key", "[\"client-key\", \"event\"]").set("on_store_error", "\"forward\"");
-            no_routes(upstream).plugin("event", "builtin:webhook-id", "{ style = \"standard\" }").route(route)
+            Policy::with(upstream).plugin("event", "builtin:webhook-id", "{ style = \"standard\" }").route(route)
         })
         .await;
         let shop = Shop::behind(&world.upstream);
@@ -74,10 +71,7 @@ case!(on shared,
         for request in requests.clone() {
             world.send(request).await.is_fresh(201);
         }
-        match store == StoreKind::Redis {
-            true => world.store.server().kill(),
-            false => world.store.postgres().kill(),
-        }
+        world.store.kill();
         for request in requests {
             let answer = world.send(request).await;
             assert_eq!((answer.status, answer.outcome(), answer.header(HEADER)), (201, Some("unprotected"), None));
@@ -89,7 +83,7 @@ case!(on shared,
 
 case!(on all,
     async fn an_erased_request_in_doubt_stays_done(store) {
-        let world = World::start(store, |it| no_routes(it).route(route().scope_header("X-Caller"))).await;
+        let world = World::start(store, |it| Policy::with(it).route(route().scope_header("X-Caller"))).await;
         let shop = Shop::behind(&world.upstream);
         let request = || payment(KEY).header("X-Caller", "ada");
         shop.leave_in_doubt(&world.gateway, request()).await;

@@ -7,9 +7,11 @@ use oncegate_test_support::policy::{OPERATION, PAYMENTS};
 use oncegate_test_support::receipts::{HEADER, Shop, cut, receipt_of};
 use oncegate_test_support::wait::until;
 use oncegate_test_support::world::{BODY, KEY, payment, payment_of};
-use oncegate_test_support::{Gate, Gateway, Reply, Request, Route, Store, Upstream, World, case};
+use oncegate_test_support::{
+    Gate, Gateway, Policy, Reply, Request, Route, Store, Upstream, World, case,
+};
 
-use super::{no_routes, policy, route, without_receipts};
+use super::{policy, route, without_receipts};
 use crate::common::{OPEN, retry_until_finished, utc};
 use crate::unknown::make_unknown;
 
@@ -22,7 +24,7 @@ async fn until_distrusted(gateway: &Gateway, expected: u64) {
 
 case!(on all,
     async fn a_lost_answer_a_failure_and_a_timeout_are_sent_again_while_the_client_waits(store) {
-        let world = World::start(store, |it| no_routes(it).route(route().set("upstream_timeout", "\"2s\""))).await;
+        let world = World::start(store, |it| Policy::with(it).route(route().set("upstream_timeout", "\"2s\""))).await;
         let shop = Shop::behind(&world.upstream);
         shop.then(cut);
         shop.then(|_| Reply::status(500));
@@ -66,12 +68,11 @@ case!(on all,
     }
 );
 
-// Two gateways cannot share the embedded store.
-case!(on shared,
+case!(on shared because "it needs two gateways",
     async fn the_request_of_a_killed_gateway_is_sent_again_by_another_and_twins_wait(kind) {
         let (upstream, store) = (Upstream::start().await, Store::start(kind));
         let route = route().set("lease", "\"2s\"").set("in_flight", "{ wait = \"30s\" }");
-        let policy = no_routes(&upstream).route(route);
+        let policy = Policy::with(&upstream).route(route);
         let (first, second) =
             (Gateway::start(&store, &policy).await, Gateway::start(&store, &policy).await);
         let shop = Shop::behind(&upstream);
@@ -92,7 +93,7 @@ case!(on all,
     async fn with_an_empty_store_and_a_new_secret_a_retry_finds_its_receipt_and_another_body_is_refused(kind) {
         let upstream = Upstream::start().await;
         let shop = Shop::behind(&upstream);
-        let policy = no_routes(&upstream).fingerprint("body", &["method", "path", "body"]);
+        let policy = Policy::with(&upstream).fingerprint("body", &["method", "path", "body"]);
         let policy = policy.route(route().set("key", "[\"client-key\", \"body\"]"));
         let derived = || Request::post(PAYMENTS).json(BODY);
         for (n, secret) in [None, Some("a"), Some("b")].into_iter().enumerate() {
@@ -120,7 +121,7 @@ case!(on all,
         let overlap = format!(
             "{{ until = {until:?}, operation = {OPERATION:?}, fingerprint = {{ mode = \"raw\" }} }}"
         );
-        let during = no_routes(&upstream).route(renamed().set("overlap", &overlap));
+        let during = Policy::with(&upstream).route(renamed().set("overlap", &overlap));
 
         let store = Store::start(kind);
         let gateway = Gateway::start(&store, policy(&upstream)).await;
@@ -131,7 +132,7 @@ case!(on all,
 
         let emptied = Store::start(kind);
         Gateway::start(&emptied, &during).await.send(payment("before")).await.is_fresh(201);
-        let (emptied, after) = (Store::start(kind), no_routes(&upstream).route(renamed()));
+        let (emptied, after) = (Store::start(kind), Policy::with(&upstream).route(renamed()));
         Gateway::start(&emptied, after).await.send(payment("during")).await.is_fresh(201);
         assert_eq!(shop.orders(), 2);
     }
@@ -140,7 +141,7 @@ case!(on all,
 case!(on all,
     async fn two_callers_with_one_key_have_two_receipts_and_no_client_can_send_one(kind) {
         let (upstream, store) = (Upstream::start().await, Store::start(kind));
-        let policy = no_routes(&upstream).route(route().scope_header("X-Caller"));
+        let policy = Policy::with(&upstream).route(route().scope_header("X-Caller"));
         let gateway = Gateway::start(&store, policy.route(Route::open("open", &["POST"], OPEN))).await;
         let shop = Shop::behind(&upstream);
         gateway.send(payment(KEY).header("X-Caller", "ada")).await.is_fresh(201);
@@ -178,8 +179,7 @@ case!(on all,
     }
 );
 
-// Two gateways cannot share the embedded store.
-case!(on shared,
+case!(on shared because "it needs two gateways",
     async fn a_success_without_a_receipt_makes_all_gateways_fall_back_until_the_setting_is_removed(kind) {
         let (upstream, store) = (Upstream::start().await, Store::start(kind));
         let one = Gateway::start(&store, policy(&upstream)).await;
@@ -208,14 +208,16 @@ case!(on shared,
     }
 );
 
-#[tokio::test]
-async fn settings_that_contradict_receipts_are_refused() {
-    let (upstream, store) = (Upstream::start().await, Store::redis());
-    for (field, value) in
-        [("on_unknown", "\"retry\""), ("two_phase", "true"), ("only_consecutive", "true")]
-    {
-        let policy = no_routes(&upstream).route(route().scope_header("X-Caller").set(field, value));
-        let log = Launch::new(&store, policy).refused().await.log;
-        assert!(log.contains(field) && log.contains("with `receipts`"), "{log}");
+case!(on all,
+    async fn settings_that_contradict_receipts_are_refused(kind) {
+        let (upstream, store) = (Upstream::start().await, Store::start(kind));
+        for (field, value) in
+            [("on_unknown", "\"retry\""), ("two_phase", "true"), ("only_consecutive", "true")]
+        {
+            let policy =
+                Policy::with(&upstream).route(route().scope_header("X-Caller").set(field, value));
+            let log = Launch::new(&store, policy).refused().await.log;
+            assert!(log.contains(field) && log.contains("with `receipts`"), "{log}");
+        }
     }
-}
+);

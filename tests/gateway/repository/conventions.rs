@@ -11,6 +11,21 @@ fn every_file_begins_with_what_it_is_for() {
     assert!(files.is_empty(), "these files do not begin with `//!`: {files:#?}");
 }
 
+/// `case!` demands the reason from a case. This test demands it from the tests that do without the macro.
+#[test]
+fn tests_that_name_their_store_say_why() {
+    const REASON: &str = "//! Some tests name their store, because ";
+    let mut files = files_of_type("tests/gateway", "rs");
+    files.retain(|file| {
+        let text = read_file(file);
+        let names_one = ["(StoreKind::", "redis()"].iter().any(|call| text.contains(call));
+        let modules = file.ancestors().skip(1).map(|folder| folder.join("mod.rs"));
+        let mut texts = modules.filter(|module| module.exists()).map(read_file).chain([text]);
+        names_one && !texts.any(|text| text.contains(REASON))
+    });
+    assert!(files.is_empty(), "use `case!`, or write `{REASON}…` in the module of {files:#?}");
+}
+
 /// The steps of a request return a `Problem`, whose table has the status.
 #[test]
 fn status_codes_are_chosen_in_one_table() {

@@ -1,4 +1,6 @@
 //! Checks of the repository itself: layers, conventions and the manual.
+//!
+//! Some tests name their store, because the pages do.
 
 mod conventions;
 mod documentation;

@@ -71,7 +71,8 @@ async fn an_origin_that_the_api_allows_can_read_the_gateways_responses() {
     let apis: [(Api, &str, Option<&str>); 2] =
         [(for_two_origins, SHOP, Some("true")), (for_everybody, "*", None)];
     for (api, expected, with_cookies) in apis {
-        let mut world = World::start(StoreKind::Embedded, for_browsers).await;
+        let mut world =
+            World::start(StoreKind::Embedded, |it| for_browsers(it).without_waiting()).await;
         world.upstream.always(api);
         let page = |request: Request| request.header("Origin", SHOP);
         let allowed = world.send(preflight(SHOP)).await;

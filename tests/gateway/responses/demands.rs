@@ -33,7 +33,9 @@ const FINAL: [&str; 2] = ["fresh", "replayed"];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_request_that_a_refusal_asks_for_runs() {
-    let world = World::payments(StoreKind::Embedded).await;
+    // Each refusal must free the key by what it asks for, and not by its status alone.
+    let policy = |it: &_| Policy::payments_with(it, "settle", "{ release_refusals = false }");
+    let world = World::start(StoreKind::Embedded, policy).await;
     let price = || Reply::status(402).header("PAYMENT-REQUIRED", "e30=");
     let invoice =
         Reply::status(402).header("WWW-Authenticate", "L402 macaroon=\"a\", invoice=\"b\"");
@@ -90,11 +92,11 @@ async fn the_routes_own_settle_wins_over_a_demand() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_refusal_of_the_headers_frees_the_key_by_its_status_only_in_edition_2() {
-    let mut world = World::payments(StoreKind::Embedded).await;
+    let mut world = World::start(StoreKind::Embedded, |it| Policy::payments(it).edition_1()).await;
     assert_eq!(outcomes(&world, &[], Reply::status(431), &[]).await, FINAL);
     assert_eq!(outcomes(&world, &[], Reply::status(511), &[]).await, ["unknown"; 2]);
     world.gateway.terminate().await;
-    let policy = format!("edition = 2\n{}", Policy::payments(&world.upstream));
+    let policy = Policy::payments(&world.upstream);
     world.gateway = Launch::new(&world.store, policy).start().await;
     for status in [407, 411, 426, 431, 511] {
         assert_eq!(outcomes(&world, &[], Reply::status(status), &[]).await, RUNS, "{status}");

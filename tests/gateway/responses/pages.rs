@@ -20,7 +20,7 @@ fn assert_page(answer: &Answer, status: u16, words: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_page_says_whether_the_operation_ran() {
-    let mut world = World::payments(StoreKind::Embedded).await;
+    let mut world = World::without_waiting(StoreKind::Embedded).await;
     let gate = Gate::default();
     world.upstream.next(Reply::status(201).header("Idempotency-Keep", "no").held_by(&gate));
     let first = world.gateway.spawn_send(payment(KEY));

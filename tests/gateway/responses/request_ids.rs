@@ -24,7 +24,9 @@ fn first_answer() -> Reply {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replay_echoes_the_ids_of_the_retry_and_keeps_those_of_the_result() {
-    let world = World::payments(StoreKind::Embedded).await;
+    let world =
+        World::start(StoreKind::Embedded, |it| Policy::payments_with(it, "replay_drop", "[]"))
+            .await;
     world.upstream.next(first_answer());
     let first = world.send(attempt("first")).await;
     assert_eq!(ECHOED.map(|name| first.header(name)), [Some("first"); 2]);

@@ -1,4 +1,6 @@
 //! Retries: races, clients that disconnect, and route settings.
+//!
+//! Some tests name their store, because they are about the client's connection.
 
 mod client_faults;
 mod client_gone;

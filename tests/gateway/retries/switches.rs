@@ -85,7 +85,7 @@ case!(on all,
         })
         .await;
         let gate = Gate::new();
-        world.upstream.next(Reply::status(503).held_by(&gate));
+        world.upstream.next(Reply::busy().held_by(&gate));
         let first = world.gateway.spawn_send(payment(KEY));
         world.upstream.until_runs(1).await;
         let waiting: Vec<_> = (0..5).map(|_| world.gateway.spawn_send(payment(KEY))).collect();

@@ -20,7 +20,7 @@ fn transfer(id: impl Into<Value>, key: &str) -> Value {
     message(id, "transfer", json!({ "request_id": key, "amount": 5 }))
 }
 
-case!(on both,
+case!(on all,
     /// Only the id changes: not the `id` inside the result, and no other byte.
     async fn a_replay_and_a_waiting_retry_carry_their_own_id(store) {
         let world = start(store).await;

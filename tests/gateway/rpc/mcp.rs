@@ -93,7 +93,7 @@ async fn a_tool_runs_once_wherever_its_key_is_and_everything_else_passes() {
     }
 }
 
-case!(on both,
+case!(on all,
     /// The first client is cut off, which an MCP server would take for a cancellation.
     async fn a_retry_gets_the_streamed_result_under_its_own_id_live_and_stored(store) {
         let world = start(store).await;
@@ -163,7 +163,7 @@ async fn the_last_message_of_a_stream_decides_about_the_key() {
     }
 }
 
-case!(on both,
+case!(on all,
     /// The client continues as soon as it has the message, while the upstream's stream is still open.
     async fn input_required_is_continued_at_once_and_each_round_runs_once(store) {
         let world = start(store).await;

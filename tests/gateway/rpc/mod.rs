@@ -1,4 +1,6 @@
 //! JSON-RPC and MCP, with `builtin:json-rpc` and `builtin:mcp`.
+//!
+//! Some tests name their store, because the plugins read and write messages, which no store looks into.
 
 mod json_rpc;
 mod mcp;
@@ -14,7 +16,8 @@ const JSON: (&str, &str) = ("content-type", "application/json");
 async fn start(store: StoreKind, component: &str, config: &str) -> LiveWorld {
     let mut world = LiveWorld::empty(store).await;
     let route = |name| LiveWorld::route(name).set("key", "[\"protocol\"]");
-    let routes = [route("rpc").set("in_flight", "{ wait = \"300s\" }"), route("conflict")];
+    let routes =
+        [route("rpc").set("in_flight", "{ wait = \"300s\" }"), route("conflict").without_waiting()];
     let policy = world.policy(&routes).plugin("protocol", component, config);
     world.add_gateway(&policy).await;
     if store == StoreKind::Redis {

@@ -13,7 +13,8 @@ async fn stored_share(edition: u8, sealing: &str) -> f64 {
     let (upstream, store) = (Upstream::start().await, Store::redis());
     let policy = || Policy::payments(&upstream).section(sealing);
     let writer = Launch::new(&store, format!("edition = {edition}\n{}", policy()));
-    let (writer, reader) = tokio::join!(writer.start(), Launch::new(&store, policy()).start());
+    let (writer, reader) =
+        tokio::join!(writer.start(), Launch::new(&store, policy().edition_1()).start());
     let answer = document(50_000);
     upstream.next(Reply::status(201).json(&answer));
     let first = writer.send(payment(KEY)).await;

@@ -7,7 +7,7 @@ use oncegate_test_support::{Gate, Gateway, Policy, Reply, Store, Upstream, wait}
 async fn retries_of_a_running_key_skip_the_store_until_it_finishes() {
     const REPEATS: u64 = 10;
     let (upstream, store, gate) = (Upstream::start().await, Store::redis(), Gate::new());
-    let gateway = Gateway::start(&store, Policy::payments(&upstream)).await;
+    let gateway = Gateway::start(&store, Policy::payments(&upstream).without_waiting()).await;
     upstream.next(Reply::counted(1).held_by(&gate));
     let first = gateway.spawn_send(payment(KEY));
     upstream.until_runs(1).await;

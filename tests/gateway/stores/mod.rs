@@ -1,4 +1,6 @@
 //! The gateway and its store: cost, topologies, outages and data loss.
+//!
+//! Some tests name their store, because they are about that store, or look into it with its commands.
 
 mod backup;
 mod compression;

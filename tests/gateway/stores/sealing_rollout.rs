@@ -11,9 +11,9 @@ use tokio::sync::RwLock;
 const MAY: &str = "may-of-the-test";
 const JUNE: &str = "june-of-the-test";
 
-/// Starts a gateway of edition 2 with these keys. The first is `sealing.current`.
+/// Starts a gateway with these keys. The first is `sealing.current`.
 async fn start(store: &Store, upstream: &Upstream, keys: &[&str]) -> Gateway {
-    let mut launch = Launch::new(store, format!("edition = 2\n{}", Policy::payments(upstream)));
+    let mut launch = Launch::new(store, Policy::payments(upstream));
     for name in keys {
         let key = format!("{:02x}", name.as_bytes()[0]).repeat(32);
         launch = launch.env(&format!("ONCEGATE_SEALING_KEYS__{}", name.to_uppercase()), &key);

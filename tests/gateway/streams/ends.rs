@@ -57,8 +57,8 @@ case!(on all,
     /// noticed that both have left.
     async fn a_stream_goes_on_without_its_client_unless_the_route_cancels(store) {
         let routes = [
-            LiveWorld::route("http1"),
-            LiveWorld::http2_route("http2"),
+            LiveWorld::route("http1").without_waiting(),
+            LiveWorld::http2_route("http2").without_waiting(),
             LiveWorld::route("http1-cancel").set("stream", CANCEL),
             LiveWorld::http2_route("http2-cancel").set("stream", CANCEL),
         ];
@@ -144,7 +144,7 @@ async fn a_stream_without_a_reader_is_cancelled_at_its_limits() {
 
 case!(on all,
     async fn a_stream_outlasts_its_lease_and_the_timeouts_for_its_head(store) {
-        let route = LiveWorld::route("chat")
+        let route = LiveWorld::route("chat").without_waiting()
             .set("lease", "\"2s\"")
             .set("upstream_timeout", "\"2500ms\"")
             .set("answer_within", "\"2s\"");

@@ -9,7 +9,7 @@ use super::{EVENTS, ONE, TWO, begin, until_ended};
 case!(on all,
     /// The head comes before the first piece, and the replay may use the other version.
     async fn a_stream_flows_and_is_replayed_with_trailers_over_every_http_version(store) {
-        let routes = [LiveWorld::route("http1"), LiveWorld::http2_route("http2")];
+        let routes = [LiveWorld::route("http1").without_waiting(), LiveWorld::http2_route("http2").without_waiting()];
         let world = LiveWorld::start(store, &routes).await;
         for (route, version) in [("http1", Http1), ("http1", Http2), ("http2", Http1), ("http2", Http2)] {
             let request = world.request(route);
@@ -91,20 +91,21 @@ async fn the_type_or_the_route_decides_what_is_a_stream() {
     }
 }
 
-/// A client that knows the length takes the last byte for the end.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_with_a_length_is_on_record_when_its_last_byte_arrives() {
-    let routes = [LiveWorld::route("http1"), LiveWorld::http2_route("http2")];
-    let world = LiveWorld::start(StoreKind::Embedded, &routes).await;
-    for (route, version) in [("http1", Http1), ("http2", Http1), ("http2", Http2)] {
-        let request = world.request(route);
-        let (reader, call) = world.execute(version, &request).await;
-        call.answer(200, &[EVENTS], [ONE, TWO].concat()).await;
-        let first = reader.finish().await;
-        assert_eq!(first.text(), [ONE, TWO].concat());
-        world.retry(&request).await.is_replay_of(first.is_fresh(200));
+case!(on all,
+    /// A client that knows the length takes the last byte for the end.
+    async fn a_stream_with_a_length_is_on_record_when_its_last_byte_arrives(store) {
+        let routes = [LiveWorld::route("http1"), LiveWorld::http2_route("http2")];
+        let world = LiveWorld::start(store, &routes).await;
+        for (route, version) in [("http1", Http1), ("http2", Http1), ("http2", Http2)] {
+            let request = world.request(route);
+            let (reader, call) = world.execute(version, &request).await;
+            call.answer(200, &[EVENTS], [ONE, TWO].concat()).await;
+            let first = reader.finish().await;
+            assert_eq!(first.text(), [ONE, TWO].concat());
+            world.retry(&request).await.is_replay_of(first.is_fresh(200));
+        }
     }
-}
+);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stream_is_counted_once_at_its_end_with_its_real_outcome() {

@@ -39,20 +39,21 @@ case!(on all,
     }
 );
 
-/// The stopping gateway marks the key, so no lease has to expire first.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_that_runs_at_the_drain_deadline_is_unknown() {
-    let mut world = LiveWorld::empty(StoreKind::Embedded).await;
-    let policy = world.policy(&[LiveWorld::route("chat").set("lease", "\"1h\"")]);
-    let policy = policy.section("[drain]\ndeadline = \"300ms\"\n");
-    world.add_gateway(&policy).await;
-    let request = world.request("chat");
-    let (reader, _call) = begin(&world, Http1, &request).await;
-    world.gateways.remove(0).terminate().await;
-    reader.broken().await;
-    world.add_gateway(&policy).await;
-    world.retry(&request).await.is_unknown();
-}
+case!(on all,
+    /// The stopping gateway marks the key, so no lease has to expire first.
+    async fn a_stream_that_runs_at_the_drain_deadline_is_unknown(store) {
+        let mut world = LiveWorld::empty(store).await;
+        let policy = world.policy(&[LiveWorld::route("chat").set("lease", "\"1h\"")]);
+        let policy = policy.section("[drain]\ndeadline = \"300ms\"\n");
+        world.add_gateway(&policy).await;
+        let request = world.request("chat");
+        let (reader, _call) = begin(&world, Http1, &request).await;
+        world.gateways.remove(0).terminate().await;
+        reader.broken().await;
+        world.add_gateway(&policy).await;
+        world.retry(&request).await.is_unknown();
+    }
+);
 
 case!(on all,
     async fn a_crash_keeps_the_streams_that_ended_and_leaves_the_others_unknown(store) {

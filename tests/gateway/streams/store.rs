@@ -114,7 +114,10 @@ async fn a_stream_that_nobody_joins_costs_the_commands_of_any_other_answer() {
 /// The reservation of an ordinary call is restored only until its `upstream_timeout`. A stream lasts longer.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_reservation_that_redis_loses_is_restored_late_in_a_stream() {
-    let route = LiveWorld::route("chat").set("lease", "\"2s\"").set("upstream_timeout", "\"1s\"");
+    let route = LiveWorld::route("chat")
+        .without_waiting()
+        .set("lease", "\"2s\"")
+        .set("upstream_timeout", "\"1s\"");
     let world = LiveWorld::start(StoreKind::Redis, &[route]).await;
     let request = world.request("chat");
     let (reader, call) = begin(&world, Http1, &request).await;

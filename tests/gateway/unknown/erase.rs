@@ -80,158 +80,167 @@ case!(on all,
     }
 );
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_running_execution_is_reported_and_erased_by_the_next_run() {
-    let shop = Shop::start(StoreKind::Embedded, payments()).await;
-    let gate = Gate::new();
-    shop.upstream.next(Reply::counted(1).held_by(&gate));
-    let running = shop.gateway.spawn_send(pay(ANA, "slow"));
-    shop.upstream.until_runs(1).await;
-    let early = erase(&shop, &["--scope", ANA]);
-    assert!(early.code == Some(3) && early.out.contains("Still running: 1."), "{early:?}");
-    gate.open();
-    let answer = running.await.expect("the client lives");
+case!(on all,
+    async fn a_running_execution_is_reported_and_erased_by_the_next_run(store) {
+        let shop = Shop::start(store, payments()).await;
+        let gate = Gate::new();
+        shop.upstream.next(Reply::counted(1).held_by(&gate));
+        let running = shop.gateway.spawn_send(pay(ANA, "slow"));
+        shop.upstream.until_runs(1).await;
+        let early = erase(&shop, &["--scope", ANA]);
+        assert!(early.code == Some(3) && early.out.contains("Still running: 1."), "{early:?}");
+        gate.open();
+        let answer = running.await.expect("the client lives");
 
-    std::fs::remove_file(shop.audit_path()).expect("removed");
-    std::fs::create_dir(shop.audit_path()).expect("in the way");
-    assert_eq!(erase(&shop, &["--scope", ANA]).code, Some(1));
-    shop.gateway.send(pay(ANA, "slow")).await.is_replay_of(&answer);
-    std::fs::remove_dir(shop.audit_path()).expect("removed");
-    assert_ends(&erase(&shop, &["--scope", ANA]), "erased: 1 answers, 0 kept keys");
-}
+        std::fs::remove_file(shop.audit_path()).expect("removed");
+        std::fs::create_dir(shop.audit_path()).expect("in the way");
+        assert_eq!(erase(&shop, &["--scope", ANA]).code, Some(1));
+        shop.gateway.send(pay(ANA, "slow")).await.is_replay_of(&answer);
+        std::fs::remove_dir(shop.audit_path()).expect("removed");
+        assert_ends(&erase(&shop, &["--scope", ANA]), "erased: 1 answers, 0 kept keys");
+    }
+);
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_kept_key_of_an_abandoned_claim_is_erased() {
-    let route = || payments().set("lease", "\"1s\"").set("keep_key", "true");
-    let (shop, gate) = (Shop::start(StoreKind::Redis, route()).await, Gate::new());
-    let dying = Gateway::start(&shop.store, policy(&shop.upstream, route())).await;
-    shop.upstream.next(Reply::counted(1).held_by(&gate));
-    let client = dying.spawn_send(pay(ANA, "personal-key"));
-    shop.upstream.until_runs(1).await;
-    client.abort();
-    dying.kill();
-    let is_over = || shop.record(ANA, "personal-key")["reason"] == "lease-over";
-    until("the lease to end", async || is_over().then_some(())).await;
-    // The state is the second byte: as if the gateway had died before its dispatch.
-    let record = shop.store.records().remove(0);
-    shop.store.cli(&["SETRANGE", &record, "1", "c"]);
-    let has_key = || shop.store.cli(&["GET", &format!("{record}l")]).contains("personal-key");
-    assert!(has_key());
-    assert_ends(&erase(&shop, &["--scope", ANA]), "erased: 0 answers, 1 kept keys");
-    assert!(!has_key());
-}
+case!(on redis because "it uses commands of Redis",
+    async fn the_kept_key_of_an_abandoned_claim_is_erased(store) {
+        let route = || payments().set("lease", "\"1s\"").set("keep_key", "true");
+        let (shop, gate) = (Shop::start(store, route()).await, Gate::new());
+        let dying = Gateway::start(&shop.store, policy(&shop.upstream, route())).await;
+        shop.upstream.next(Reply::counted(1).held_by(&gate));
+        let client = dying.spawn_send(pay(ANA, "personal-key"));
+        shop.upstream.until_runs(1).await;
+        client.abort();
+        dying.kill();
+        let is_over = || shop.record(ANA, "personal-key")["reason"] == "lease-over";
+        until("the lease to end", async || is_over().then_some(())).await;
+        // The state is the second byte: as if the gateway had died before its dispatch.
+        let record = shop.store.records().remove(0);
+        shop.store.cli(&["SETRANGE", &record, "1", "c"]);
+        let has_key = || shop.store.cli(&["GET", &format!("{record}l")]).contains("personal-key");
+        assert!(has_key());
+        assert_ends(&erase(&shop, &["--scope", ANA]), "erased: 0 answers, 1 kept keys");
+        assert!(!has_key());
+    }
+);
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn both_records_of_an_overlap_and_those_of_the_old_rule_are_erased() {
-    let old = payments().scope_header("X-Api-Key");
-    let shop = Shop::start(StoreKind::Embedded, old).await;
-    let pay = |key| pay(ANA, key).header("X-Api-Key", ANA);
-    shop.gateway.send(pay("before")).await.is_fresh(201);
-    let until = utc(SystemTime::now() + Duration::from_secs(3 * 86_400));
-    let overlap = format!("{{ until = \"{until}\", scope = {{ header = \"X-Api-Key\" }} }}");
-    shop.gateway.reload(policy(&shop.upstream, payments().set("overlap", &overlap))).await;
-    shop.gateway.send(pay("during")).await.is_fresh(201);
-    assert_ends(&erase(&shop, &["--scope", ANA]), "erased: 3 answers, 0 kept keys");
-    shop.assert_not_kept(pay("before")).await;
-    shop.assert_not_kept(pay("during")).await;
-}
+case!(on all,
+    async fn both_records_of_an_overlap_and_those_of_the_old_rule_are_erased(store) {
+        let old = payments().scope_header("X-Api-Key");
+        let shop = Shop::start(store, old).await;
+        let pay = |key| pay(ANA, key).header("X-Api-Key", ANA);
+        shop.gateway.send(pay("before")).await.is_fresh(201);
+        let until = utc(SystemTime::now() + Duration::from_secs(3 * 86_400));
+        let overlap = format!("{{ until = \"{until}\", scope = {{ header = \"X-Api-Key\" }} }}");
+        shop.gateway.reload(policy(&shop.upstream, payments().set("overlap", &overlap))).await;
+        shop.gateway.send(pay("during")).await.is_fresh(201);
+        assert_ends(&erase(&shop, &["--scope", ANA]), "erased: 3 answers, 0 kept keys");
+        shop.assert_not_kept(pay("before")).await;
+        shop.assert_not_kept(pay("during")).await;
+    }
+);
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_scope_that_a_plugin_narrows_is_erased_by_one_of_its_records() {
-    let shop = Shop::start_with(StoreKind::Embedded, false, |upstream| {
-        let config = "{ header = \"Idempotency-Key\", scope = [\"header:X-User\"] }";
-        let policy = Policy::with(upstream).plugin("of-user", "builtin:header-key", config);
-        policy.route(payments().set("key", "[\"of-user\"]"))
-    })
-    .await;
-    let pay = |user: &str, key| pay(ANA, key).header("X-User", user);
-    shop.gateway.send(pay("1", "a")).await.is_fresh(201);
-    let identity = the_record(&shop);
-    shop.gateway.send(pay("1", "b")).await.is_fresh(201);
-    let other = shop.gateway.send(pay("2", "a")).await;
-    let by_scope = erase(&shop, &["--scope", ANA]);
-    assert_incomplete(&by_scope, "Not covered: create-payment.");
-    assert_ends(&erase(&shop, &["--like", &identity]), "erased: 2 answers, 0 kept keys");
-    shop.gateway.send(pay("2", "a")).await.is_replay_of(&other);
-}
+case!(on all,
+    async fn a_scope_that_a_plugin_narrows_is_erased_by_one_of_its_records(store) {
+        let shop = Shop::start_with(store, false, |upstream| {
+            let config = "{ header = \"Idempotency-Key\", scope = [\"header:X-User\"] }";
+            let policy = Policy::with(upstream).plugin("of-user", "builtin:header-key", config);
+            policy.route(payments().set("key", "[\"of-user\"]"))
+        })
+        .await;
+        let pay = |user: &str, key| pay(ANA, key).header("X-User", user);
+        shop.gateway.send(pay("1", "a")).await.is_fresh(201);
+        let identity = the_record(&shop);
+        shop.gateway.send(pay("1", "b")).await.is_fresh(201);
+        let other = shop.gateway.send(pay("2", "a")).await;
+        let by_scope = erase(&shop, &["--scope", ANA]);
+        assert_incomplete(&by_scope, "Not covered: create-payment.");
+        assert_ends(&erase(&shop, &["--like", &identity]), "erased: 2 answers, 0 kept keys");
+        shop.gateway.send(pay("2", "a")).await.is_replay_of(&other);
+    }
+);
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_misspelled_scope_and_a_second_line_of_input_are_no_success() {
-    let shop = Shop::start(StoreKind::Embedded, payments()).await;
-    let paid = shop.gateway.send(pay(ANA, "paid")).await;
-    assert_incomplete(&erase(&shop, &["--scope", "secret-of-ana"]), "No record was found");
-    let arguments = ["--scope", "-", "--apply", "--by", "dpo"];
-    let both = shop.piped(&format!("{ANA}\n{BOB}\n"), "erase", &arguments);
-    assert_refused(&both, "must end after line 1");
-    shop.gateway.send(pay(ANA, "paid")).await.is_replay_of(&paid);
+case!(on all,
+    async fn a_misspelled_scope_and_a_second_line_of_input_are_no_success(store) {
+        let shop = Shop::start(store, payments()).await;
+        let paid = shop.gateway.send(pay(ANA, "paid")).await;
+        assert_incomplete(&erase(&shop, &["--scope", "secret-of-ana"]), "No record was found");
+        let arguments = ["--scope", "-", "--apply", "--by", "dpo"];
+        let both = shop.piped(&format!("{ANA}\n{BOB}\n"), "erase", &arguments);
+        assert_refused(&both, "must end after line 1");
+        shop.gateway.send(pay(ANA, "paid")).await.is_replay_of(&paid);
 
-    let get = ["--operation", OPERATION, "--scope", "-", "--key", "-"];
-    assert_eq!(shop.piped(&format!("{ANA}\npaid\n\n"), "get", &get).code, Some(0));
-    let two_keys = shop.piped(&format!("{ANA}\npaid\nother\n"), "get", &get);
-    assert_refused(&two_keys, "must end after line 2");
-}
+        let get = ["--operation", OPERATION, "--scope", "-", "--key", "-"];
+        assert_eq!(shop.piped(&format!("{ANA}\npaid\n\n"), "get", &get).code, Some(0));
+        let two_keys = shop.piped(&format!("{ANA}\npaid\nother\n"), "get", &get);
+        assert_refused(&two_keys, "must end after line 2");
+    }
+);
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_operation_with_another_scope_is_not_covered_while_it_has_answers() {
-    let shop = Shop::start(StoreKind::Embedded, payments().scope_header("X-Account")).await;
-    shop.gateway.send(request(REFUNDS, ANA, "refund")).await.is_fresh(201);
-    let identity = the_record(&shop);
-    assert_ends(&erase(&shop, &["--like", &identity]), "erased: 1 answers, 0 kept keys");
-    shop.gateway.send(pay(ANA, "paid").header("X-Account", "7")).await.is_fresh(201);
-    assert_incomplete(&erase(&shop, &["--like", &identity]), "Not covered: create-payment.");
-    assert_ends(&erase(&shop, &["--scope", "7"]), "erased: 1 answers, 0 kept keys");
-    assert_ends(&erase(&shop, &["--like", &identity]), "erased: 0 answers, 0 kept keys");
-}
+case!(on all,
+    async fn an_operation_with_another_scope_is_not_covered_while_it_has_answers(store) {
+        let shop = Shop::start(store, payments().scope_header("X-Account")).await;
+        shop.gateway.send(request(REFUNDS, ANA, "refund")).await.is_fresh(201);
+        let identity = the_record(&shop);
+        assert_ends(&erase(&shop, &["--like", &identity]), "erased: 1 answers, 0 kept keys");
+        shop.gateway.send(pay(ANA, "paid").header("X-Account", "7")).await.is_fresh(201);
+        assert_incomplete(&erase(&shop, &["--like", &identity]), "Not covered: create-payment.");
+        assert_ends(&erase(&shop, &["--scope", "7"]), "erased: 1 answers, 0 kept keys");
+        assert_ends(&erase(&shop, &["--like", &identity]), "erased: 0 answers, 0 kept keys");
+    }
+);
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn in_a_shared_scope_only_single_records_are_erased() {
-    let route = Route::guarded(OPERATION, PAYMENTS);
-    let shop = Shop::start(StoreKind::Embedded, route).await;
-    shop.gateway.send(pay(ANA, "a")).await.is_fresh(201);
-    let identity = the_record(&shop);
-    let other = shop.gateway.send(pay(BOB, "b")).await;
-    assert_refused(&erase(&shop, &["--like", &identity]), "share one scope");
-    assert_refused(&erase(&shop, &["--scope", ANA, "--operation", OPERATION]), "share one scope");
-    assert_ends(&erase(&shop, &["--record", &identity]), "erased: 1 answers, 0 kept keys");
-    shop.assert_not_kept(pay(ANA, "a")).await;
-    shop.gateway.send(pay(BOB, "b")).await.is_replay_of(&other);
-}
+case!(on all,
+    async fn in_a_shared_scope_only_single_records_are_erased(store) {
+        let route = Route::guarded(OPERATION, PAYMENTS);
+        let shop = Shop::start(store, route).await;
+        shop.gateway.send(pay(ANA, "a")).await.is_fresh(201);
+        let identity = the_record(&shop);
+        let other = shop.gateway.send(pay(BOB, "b")).await;
+        assert_refused(&erase(&shop, &["--like", &identity]), "share one scope");
+        assert_refused(&erase(&shop, &["--scope", ANA, "--operation", OPERATION]), "share one scope");
+        assert_ends(&erase(&shop, &["--record", &identity]), "erased: 1 answers, 0 kept keys");
+        shop.assert_not_kept(pay(ANA, "a")).await;
+        shop.gateway.send(pay(BOB, "b")).await.is_replay_of(&other);
+    }
+);
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn answers_without_a_label_are_counted_and_erased_only_on_request() {
-    let shop = Shop::start(StoreKind::Redis, payments()).await;
-    shop.upstream.next(Reply::status(500).body("canary-of-ana"));
-    shop.gateway.send(pay(ANA, "half")).await;
-    // Copies under other names have no label beside them.
-    large::fill(&shop.store, 300);
-    let labelled = shop.gateway.send(pay(BOB, "paid")).await;
-    let by_scope = erase(&shop, &["--scope", ANA]);
-    assert_incomplete(&by_scope, "erased: 1 answers, 0 kept keys");
-    assert_incomplete(&by_scope, "Answers without a label: 300.");
-    let copy = format!("{:064x}", 7);
-    assert_refused(&erase(&shop, &["--like", &copy]), "must be a record with a label");
-    let has_answer = || shop.store.cli(&["GET", &format!("test:{{{copy}}}")]).contains("canary");
-    assert!(has_answer());
-    assert_ends(&erase(&shop, &["--unlabelled"]), "erased: 300 answers, 0 kept keys");
-    assert!(!has_answer());
-    shop.gateway.send(pay(BOB, "paid")).await.is_replay_of(&labelled);
-}
+case!(on redis because "it uses commands of Redis",
+    async fn answers_without_a_label_are_counted_and_erased_only_on_request(store) {
+        let shop = Shop::start(store, payments()).await;
+        shop.upstream.next(Reply::status(500).body("canary-of-ana"));
+        shop.gateway.send(pay(ANA, "half")).await;
+        // Copies under other names have no label beside them.
+        large::fill(&shop.store, 300);
+        let labelled = shop.gateway.send(pay(BOB, "paid")).await;
+        let by_scope = erase(&shop, &["--scope", ANA]);
+        assert_incomplete(&by_scope, "erased: 1 answers, 0 kept keys");
+        assert_incomplete(&by_scope, "Answers without a label: 300.");
+        let copy = format!("{:064x}", 7);
+        assert_refused(&erase(&shop, &["--like", &copy]), "must be a record with a label");
+        let has_answer = || shop.store.cli(&["GET", &format!("test:{{{copy}}}")]).contains("canary");
+        assert!(has_answer());
+        assert_ends(&erase(&shop, &["--unlabelled"]), "erased: 300 answers, 0 kept keys");
+        assert!(!has_answer());
+        shop.gateway.send(pay(BOB, "paid")).await.is_replay_of(&labelled);
+    }
+);
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_answers_of_a_removed_route_are_named_as_not_covered() {
-    let shop = Shop::start(StoreKind::Embedded, payments().scope_header("X-Account")).await;
-    shop.gateway.send(pay(ANA, "paid").header("X-Account", "7")).await.is_fresh(201);
-    let identity = the_record(&shop);
-    shop.gateway.send(pay(BOB, "paid").header("X-Account", "8")).await.is_fresh(201);
-    shop.gateway.send(request(REFUNDS, ANA, "refund")).await.is_fresh(201);
-    let refunds = Route::guarded("refund", REFUNDS).scope_header("Authorization");
-    shop.gateway.reload(Policy::with(&shop.upstream).route(refunds)).await;
+case!(on all,
+    async fn the_answers_of_a_removed_route_are_named_as_not_covered(store) {
+        let shop = Shop::start(store, payments().scope_header("X-Account")).await;
+        shop.gateway.send(pay(ANA, "paid").header("X-Account", "7")).await.is_fresh(201);
+        let identity = the_record(&shop);
+        shop.gateway.send(pay(BOB, "paid").header("X-Account", "8")).await.is_fresh(201);
+        shop.gateway.send(request(REFUNDS, ANA, "refund")).await.is_fresh(201);
+        let refunds = Route::guarded("refund", REFUNDS).scope_header("Authorization");
+        shop.gateway.reload(Policy::with(&shop.upstream).route(refunds)).await;
 
-    assert_incomplete(
-        &erase(&shop, &["--scope", ANA]),
-        "Not covered: records of a route that was removed",
-    );
-    let one_operation = erase(&shop, &["--scope", ANA, "--operation", "refund"]);
-    assert_ends(&one_operation, "erased: 0 answers, 0 kept keys");
-    assert_ends(&erase(&shop, &["--like", &identity]), "erased: 1 answers, 0 kept keys");
-}
+        assert_incomplete(
+            &erase(&shop, &["--scope", ANA]),
+            "Not covered: records of a route that was removed",
+        );
+        let one_operation = erase(&shop, &["--scope", ANA, "--operation", "refund"]);
+        assert_ends(&one_operation, "erased: 0 answers, 0 kept keys");
+        assert_ends(&erase(&shop, &["--like", &identity]), "erased: 1 answers, 0 kept keys");
+    }
+);

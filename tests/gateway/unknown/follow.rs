@@ -4,9 +4,7 @@ use oncegate_test_support::operator::keys;
 use oncegate_test_support::policy::OPERATION;
 use oncegate_test_support::upstream::End;
 use oncegate_test_support::world::{KEY, payment};
-use oncegate_test_support::{
-    Gateway, Policy, Reply, Request, Route, Store, StoreKind, Upstream, World, case,
-};
+use oncegate_test_support::{Gateway, Policy, Reply, Request, Route, Store, Upstream, World, case};
 use serde_json::Value;
 
 use super::make_unknown;
@@ -20,7 +18,7 @@ fn text(value: &Value) -> &str {
     value.as_str().expect("a text")
 }
 
-case!(on both,
+case!(on all,
 async fn the_short_identity_finds_a_record_that_the_gateway_has_not_seen(kind) {
     let (upstream, store) = (Upstream::start().await, Store::start(kind));
     let gateway = Gateway::start(&store, Policy::payments(&upstream)).await;
@@ -38,24 +36,25 @@ async fn the_short_identity_finds_a_record_that_the_gateway_has_not_seen(kind) {
     assert_eq!(keys(&gateway, "forget", &[short, "--by", "ana"]).code, Some(2));
 });
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_ambiguous_short_identity_is_refused() {
-    let (upstream, store) = (Upstream::start().await, Store::redis());
-    let gateway = Gateway::start(&store, Policy::payments(&upstream)).await;
-    gateway.send(payment(KEY)).await.is_fresh(201);
-    let decision = latest_decision(&gateway).await;
-    let (short, whole) = (text(&decision["identity"]), text(&decision["record"]));
-    let twin = format!("{short:0<64}");
-    let name = store.records().pop().expect("a record");
-    assert_eq!(store.cli(&["COPY", &name, &name.replace(whole, &twin)]).trim(), "1");
+case!(on redis because "it uses commands of Redis",
+    async fn an_ambiguous_short_identity_is_refused(kind) {
+        let (upstream, store) = (Upstream::start().await, Store::start(kind));
+        let gateway = Gateway::start(&store, Policy::payments(&upstream)).await;
+        gateway.send(payment(KEY)).await.is_fresh(201);
+        let decision = latest_decision(&gateway).await;
+        let (short, whole) = (text(&decision["identity"]), text(&decision["record"]));
+        let twin = format!("{short:0<64}");
+        let name = store.records().pop().expect("a record");
+        assert_eq!(store.cli(&["COPY", &name, &name.replace(whole, &twin)]).trim(), "1");
 
-    let refused = keys(&gateway, "get", &[short]);
-    assert_eq!(refused.code, Some(2), "{refused:?}");
-    assert!(["ambiguous", whole, &twin].iter().all(|it| refused.err.contains(it)), "{refused:?}");
-    assert_eq!(keys(&gateway, "get", &[&whole[..63], "--json"]).json()["identity"], whole);
-}
+        let refused = keys(&gateway, "get", &[short]);
+        assert_eq!(refused.code, Some(2), "{refused:?}");
+        assert!(["ambiguous", whole, &twin].iter().all(|it| refused.err.contains(it)), "{refused:?}");
+        assert_eq!(keys(&gateway, "get", &[&whole[..63], "--json"]).json()["identity"], whole);
+    }
+);
 
-case!(on both,
+case!(on all,
 async fn a_resolved_key_says_who_resolved_it_also_after_a_restart(kind) {
     let (upstream, store) = (Upstream::start().await, Store::start(kind));
     let gateway = Gateway::start(&store, Policy::payments(&upstream)).await;
@@ -84,29 +83,30 @@ async fn a_resolved_key_says_who_resolved_it_also_after_a_restart(kind) {
     assert!(again.out.contains("an earlier attempt, as never-happened by bo"), "{again:?}");
 });
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn keep_key_names_the_request_of_a_derived_key_until_its_outcome_is_known() {
-    let policy = |upstream: &Upstream| {
-        let route = |name: &str| {
-            Route::guarded(name, &format!("/{name}/{{*rest}}")).set("key", "[\"form\"]")
+case!(on all,
+    async fn keep_key_names_the_request_of_a_derived_key_until_its_outcome_is_known(store) {
+        let policy = |upstream: &Upstream| {
+            let route = |name: &str| {
+                Route::guarded(name, &format!("/{name}/{{*rest}}")).set("key", "[\"form\"]")
+            };
+            let policy = Policy::with(upstream).fingerprint("form", &["path", "body"]);
+            policy.route(route("kept").set("keep_key", "true")).route(route("plain"))
         };
-        let policy = Policy::with(upstream).fingerprint("form", &["path", "body"]);
-        policy.route(route("kept").set("keep_key", "true")).route(route("plain"))
-    };
-    let world = World::start(StoreKind::Redis, policy).await;
-    let gateway = &world.gateway;
-    for target in ["/kept/ticket-7?token=hush", "/plain/ticket-8"] {
-        world.upstream.next(Reply::nothing(End::Reset));
-        gateway.send(Request::post(target).body("amount=hush")).await.is_ambiguous_failure();
-    }
-    let list = keys(gateway, "list", &[]).out;
-    assert!(list.contains("  kept  request \"POST /kept/ticket-7\"  key \"derived:"), "{list}");
-    assert!(!list.contains("hush") && !list.contains("ticket-8"), "{list}");
-    let identity = &list[..64];
-    let record = keys(gateway, "get", &[identity]).out;
-    assert!(record.contains("\nrequest      POST /kept/ticket-7\n"), "{record}");
-    assert!(!gateway.log().contains("ticket-7"), "{}", gateway.log());
+        let world = World::start(store, policy).await;
+        let gateway = &world.gateway;
+        for target in ["/kept/ticket-7?token=hush", "/plain/ticket-8"] {
+            world.upstream.next(Reply::nothing(End::Reset));
+            gateway.send(Request::post(target).body("amount=hush")).await.is_ambiguous_failure();
+        }
+        let list = keys(gateway, "list", &[]).out;
+        assert!(list.contains("  kept  request \"POST /kept/ticket-7\"  key \"derived:"), "{list}");
+        assert!(!list.contains("hush") && !list.contains("ticket-8"), "{list}");
+        let identity = &list[..64];
+        let record = keys(gateway, "get", &[identity]).out;
+        assert!(record.contains("\nrequest      POST /kept/ticket-7\n"), "{record}");
+        assert!(!gateway.log().contains("ticket-7"), "{}", gateway.log());
 
-    assert_eq!(keys(gateway, "resolve", &[identity, "completed", "--by", "ana"]).code, Some(0));
-    assert_eq!(keys(gateway, "get", &[identity, "--json"]).json()["request"], Value::Null);
-}
+        assert_eq!(keys(gateway, "resolve", &[identity, "completed", "--by", "ana"]).code, Some(0));
+        assert_eq!(keys(gateway, "get", &[identity, "--json"]).json()["request"], Value::Null);
+    }
+);

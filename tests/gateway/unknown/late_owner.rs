@@ -5,7 +5,7 @@ use std::time::Duration;
 use oncegate_test_support::operator::keys;
 use oncegate_test_support::upstream::End;
 use oncegate_test_support::wait::until;
-use oncegate_test_support::{Answer, Gate, Gateway, Reply, StoreKind};
+use oncegate_test_support::{Answer, Gate, Gateway, Reply, StoreKind, case};
 use tokio::task::JoinHandle;
 
 use super::shop::{ANA, Shop, assert_ends, pay, payments, policy};
@@ -21,9 +21,9 @@ struct Stalled {
 }
 
 impl Stalled {
-    async fn start(reply: Reply) -> Self {
+    async fn start(kind: StoreKind, reply: Reply) -> Self {
         let route = || payments().set("lease", "\"1s\"");
-        let (shop, gate) = (Shop::start(StoreKind::Redis, route()).await, Gate::new());
+        let (shop, gate) = (Shop::start(kind, route()).await, Gate::new());
         let owner = Gateway::start(&shop.store, policy(&shop.upstream, route())).await;
         shop.upstream.next(reply.held_by(&gate));
         let client = owner.spawn_send(pay(ANA, KEY));
@@ -62,77 +62,86 @@ impl Stalled {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_real_answer_follows_a_resolution_as_completed_without_an_alert() {
-    let stalled = Stalled::start(Reply::counted(1)).await;
-    stalled.resolve("completed").await;
-    let (shop, answer) = stalled.end(None).await;
-    shop.gateway.send(pay(ANA, KEY)).await.is_replay_of(answer.is_fresh(201));
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_rightly_freed_key_stays_free_without_an_alert() {
-    let stalled = Stalled::start(Reply::nothing(End::Reset)).await;
-    stalled.resolve("never-happened").await;
-    let (shop, _) = stalled.end(None).await;
-    shop.gateway.send(pay(ANA, KEY)).await.is_fresh(201);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_retry_of_a_freed_key_raises_an_alert_only_if_the_first_request_ran_too() {
-    let rows = [(Reply::nothing(End::Reset), None), (Reply::counted(1), Some("superseded"))];
-    for (reply, violation) in rows {
-        let stalled = Stalled::start(reply).await;
-        stalled.resolve("never-happened").await;
-        let retry = stalled.shop.gateway.send(pay(ANA, KEY)).await;
-        let (shop, _) = stalled.end(violation).await;
-        shop.gateway.send(pay(ANA, KEY)).await.is_replay_of(retry.is_fresh(201));
+case!(on shared because "it needs two gateways",
+    async fn the_real_answer_follows_a_resolution_as_completed_without_an_alert(store) {
+        let stalled = Stalled::start(store, Reply::counted(1)).await;
+        stalled.resolve("completed").await;
+        let (shop, answer) = stalled.end(None).await;
+        shop.gateway.send(pay(ANA, KEY)).await.is_replay_of(answer.is_fresh(201));
     }
-}
+);
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_wrongly_freed_key_gets_its_answer_and_does_not_run_again() {
-    let stalled = Stalled::start(Reply::counted(1)).await;
-    stalled.resolve("never-happened").await;
-    let (shop, answer) = stalled.end(None).await;
-    shop.gateway.send(pay(ANA, KEY)).await.is_replay_of(answer.is_fresh(201));
-}
+case!(on shared because "it needs two gateways",
+    async fn a_rightly_freed_key_stays_free_without_an_alert(store) {
+        let stalled = Stalled::start(store, Reply::nothing(End::Reset)).await;
+        stalled.resolve("never-happened").await;
+        let (shop, _) = stalled.end(None).await;
+        shop.gateway.send(pay(ANA, KEY)).await.is_fresh(201);
+    }
+);
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_record_that_the_store_has_lost_meanwhile_is_restored_with_an_alert() {
-    let stalled = Stalled::start(Reply::nothing(End::Reset)).await;
-    let record = stalled.shop.store.records().remove(0);
-    stalled.shop.store.cli(&["DEL", &record]);
-    let (shop, _) = stalled.end(Some("reasserted")).await;
-    shop.gateway.send(pay(ANA, KEY)).await.is_unknown();
-}
+case!(on shared because "it needs two gateways",
+    async fn the_retry_of_a_freed_key_raises_an_alert_only_if_the_first_request_ran_too(store) {
+        let rows = [(Reply::nothing(End::Reset), None), (Reply::counted(1), Some("superseded"))];
+        for (reply, violation) in rows {
+            let stalled = Stalled::start(store, reply).await;
+            stalled.resolve("never-happened").await;
+            let retry = stalled.shop.gateway.send(pay(ANA, KEY)).await;
+            let (shop, _) = stalled.end(violation).await;
+            shop.gateway.send(pay(ANA, KEY)).await.is_replay_of(retry.is_fresh(201));
+        }
+    }
+);
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_answer_that_comes_after_the_erasure_is_not_stored() {
-    let erase = ["--scope", ANA, "--apply", "--by", "dpo"];
-    let stalled = Stalled::start(Reply::counted(1)).await;
-    stalled.resolve("completed").await;
-    assert_ends(&keys(&stalled.shop.gateway, "erase", &erase), "erased: 0 answers, 0 kept keys");
-    stalled.end(None).await.0.assert_not_kept(pay(ANA, KEY)).await;
+case!(on shared because "it needs two gateways",
+    async fn a_wrongly_freed_key_gets_its_answer_and_does_not_run_again(store) {
+        let stalled = Stalled::start(store, Reply::counted(1)).await;
+        stalled.resolve("never-happened").await;
+        let (shop, answer) = stalled.end(None).await;
+        shop.gateway.send(pay(ANA, KEY)).await.is_replay_of(answer.is_fresh(201));
+    }
+);
 
-    // This owner regains its lease.
-    let stalled = Stalled::start(Reply::status(500).body("half of Ana's order")).await;
-    let early = keys(&stalled.shop.gateway, "erase", &erase);
-    assert!(early.code == Some(3) && early.out.contains("Still running: 1."), "{early:?}");
-    let record = stalled.end(None).await.0.record(ANA, KEY);
-    assert!(record["reason"] == "ambiguous-status" && record["answer"].is_null(), "{record}");
-}
+case!(on redis because "it uses commands of Redis",
+    async fn a_record_that_the_store_has_lost_meanwhile_is_restored_with_an_alert(store) {
+        let stalled = Stalled::start(store, Reply::nothing(End::Reset)).await;
+        let record = stalled.shop.store.records().remove(0);
+        stalled.shop.store.cli(&["DEL", &record]);
+        let (shop, _) = stalled.end(Some("reasserted")).await;
+        shop.gateway.send(pay(ANA, KEY)).await.is_unknown();
+    }
+);
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_answer_that_is_stored_after_a_long_pause_leaves_the_totals() {
-    let Stalled { shop, owner, gate, client } = Stalled::start(Reply::counted(1)).await;
-    let total = || keys(&shop.gateway, "unknown", &["--json"]).json()["total"].clone();
-    shop.gateway.send(pay(ANA, KEY)).await.is_unknown();
-    assert_eq!(total(), 1);
-    gate.open();
-    // The other gateway checks a new entry once more after five seconds. Nothing shows that it has.
-    tokio::time::sleep(Duration::from_millis(6500)).await;
-    owner.resume();
-    client.await.expect("the client lives").is_fresh(201);
-    until("an empty index", async || (total() == 0).then_some(())).await;
-}
+case!(on shared because "it needs two gateways",
+    async fn an_answer_that_comes_after_the_erasure_is_not_stored(store) {
+        let erase = ["--scope", ANA, "--apply", "--by", "dpo"];
+        let stalled = Stalled::start(store, Reply::counted(1)).await;
+        stalled.resolve("completed").await;
+        assert_ends(&keys(&stalled.shop.gateway, "erase", &erase), "erased: 0 answers, 0 kept keys");
+        stalled.end(None).await.0.assert_not_kept(pay(ANA, KEY)).await;
+
+        // This owner regains its lease.
+        let stalled =
+            Stalled::start(store, Reply::status(500).body("half of Ana's order")).await;
+        let early = keys(&stalled.shop.gateway, "erase", &erase);
+        assert!(early.code == Some(3) && early.out.contains("Still running: 1."), "{early:?}");
+        let record = stalled.end(None).await.0.record(ANA, KEY);
+        assert!(record["reason"] == "ambiguous-status" && record["answer"].is_null(), "{record}");
+    }
+);
+
+case!(on shared because "it needs two gateways",
+    async fn an_answer_that_is_stored_after_a_long_pause_leaves_the_totals(store) {
+        let Stalled { shop, owner, gate, client } =
+            Stalled::start(store, Reply::counted(1)).await;
+        let total = || keys(&shop.gateway, "unknown", &["--json"]).json()["total"].clone();
+        shop.gateway.send(pay(ANA, KEY)).await.is_unknown();
+        assert_eq!(total(), 1);
+        gate.open();
+        // The other gateway checks a new entry once more after five seconds. Nothing shows that it has.
+        tokio::time::sleep(Duration::from_millis(6500)).await;
+        owner.resume();
+        client.await.expect("the client lives").is_fresh(201);
+        until("an empty index", async || (total() == 0).then_some(())).await;
+    }
+);

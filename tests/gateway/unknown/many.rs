@@ -7,7 +7,7 @@ use oncegate_test_support::large;
 use oncegate_test_support::operator::{keys, run};
 use oncegate_test_support::policy::OPERATION;
 use oncegate_test_support::wait::until;
-use oncegate_test_support::{Reply, Request, StoreKind, Upstream, case};
+use oncegate_test_support::{Reply, Request, Upstream, case};
 use serde_json::{Value, json};
 
 use super::shop::{
@@ -23,36 +23,37 @@ fn named(record: &Value) -> Value {
     json!({ "identity": record["identity"], "fence": record["fence"] })
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn unknown_outcomes_are_counted_and_listed_in_order_with_their_kept_keys() {
-    let shop = Shop::start(StoreKind::Embedded, payments().set("keep_key", "true")).await;
-    for key in ["first", "second"] {
-        shop.lose(pay(ANA, key)).await;
-    }
-    shop.upstream.next(Reply::status(500));
-    shop.gateway.send(request(REFUNDS, ANA, "third")).await;
-    let totals = until("the index to be complete", async || {
-        Some(keys(&shop.gateway, "unknown", &[])).filter(|it| it.out.ends_with("\n3 unknown\n"))
-    })
-    .await;
-    assert!(totals.out.contains("      2  create-payment  connection-lost"), "{totals:?}");
-    let first = shop.record(ANA, "first");
-    let oldest = totals.out.lines().find(|line| line.starts_with("oldest")).expect("a line");
-    assert!(oldest.ends_with(first["identity"].as_str().expect("text")), "{totals:?}");
+case!(on all,
+    async fn unknown_outcomes_are_counted_and_listed_in_order_with_their_kept_keys(store) {
+        let shop = Shop::start(store, payments().set("keep_key", "true")).await;
+        for key in ["first", "second"] {
+            shop.lose(pay(ANA, key)).await;
+        }
+        shop.upstream.next(Reply::status(500));
+        shop.gateway.send(request(REFUNDS, ANA, "third")).await;
+        let totals = until("the index to be complete", async || {
+            Some(keys(&shop.gateway, "unknown", &[])).filter(|it| it.out.ends_with("\n3 unknown\n"))
+        })
+        .await;
+        assert!(totals.out.contains("      2  create-payment  connection-lost"), "{totals:?}");
+        let first = shop.record(ANA, "first");
+        let oldest = totals.out.lines().find(|line| line.starts_with("oldest")).expect("a line");
+        assert!(oldest.ends_with(first["identity"].as_str().expect("text")), "{totals:?}");
 
-    let last_words = |arguments: &[&str]| -> Vec<String> {
-        let listed = keys(&shop.gateway, "list", arguments).out;
-        listed.lines().filter_map(|line| Some(line.rsplit_once("  ")?.1.to_owned())).collect()
-    };
-    assert_eq!(last_words(&[]), ["key \"first\"", "key \"second\"", "refund"]);
-    let newest = ["--operation", OPERATION, "--order", "newest", "--since", "1h"];
-    assert_eq!(last_words(&newest), ["key \"second\"", "key \"first\""]);
-    assert_eq!(last_words(&["--reason", "ambiguous-status"]), ["refund"]);
-    assert_ends(&keys(&shop.gateway, "list", &["--until", "1h"]), "0 unknown");
-    let cut = keys(&shop.gateway, "list", &["--limit", "1"]);
-    assert_ends(&cut, "1 unknown, and there are more: 3 in all");
-    assert_refused(&keys(&shop.gateway, "list", &["--since", "2027-01-31 04:00"]), "with its zone");
-}
+        let last_words = |arguments: &[&str]| -> Vec<String> {
+            let listed = keys(&shop.gateway, "list", arguments).out;
+            listed.lines().filter_map(|line| Some(line.rsplit_once("  ")?.1.to_owned())).collect()
+        };
+        assert_eq!(last_words(&[]), ["key \"first\"", "key \"second\"", "refund"]);
+        let newest = ["--operation", OPERATION, "--order", "newest", "--since", "1h"];
+        assert_eq!(last_words(&newest), ["key \"second\"", "key \"first\""]);
+        assert_eq!(last_words(&["--reason", "ambiguous-status"]), ["refund"]);
+        assert_ends(&keys(&shop.gateway, "list", &["--until", "1h"]), "0 unknown");
+        let cut = keys(&shop.gateway, "list", &["--limit", "1"]);
+        assert_ends(&cut, "1 unknown, and there are more: 3 in all");
+        assert_refused(&keys(&shop.gateway, "list", &["--since", "2027-01-31 04:00"]), "with its zone");
+    }
+);
 
 case!(on all,
     async fn each_of_many_resolutions_names_its_fence(store) {
@@ -86,57 +87,59 @@ case!(on all,
     }
 );
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_gateway_holds_an_export_against_the_record_and_todays_policy() {
-    const END_OF_TIME: &str = "2999-01-01T00:00:00Z";
-    let shop = Shop::start(StoreKind::Embedded, payments()).await;
-    shop.lose(pay(ANA, "lost")).await;
-    let post = async |path: &str, body: Value| {
-        let answer = shop.gateway.admin(&Request::post(path).json(&body.to_string())).await;
-        serde_json::from_slice::<Value>(&answer.body).expect("JSON")
-    };
-    let record = post("/keys/labels", json!({ "state": "unknown" })).await["records"][0].take();
-    let result = async |key_digest: &Value, since: &str, after_ms: Option<u64>| {
-        let mut key = named(&record);
-        key["key_digest"] = key_digest.clone();
-        let export = json!({ "since": since, "until": END_OF_TIME, "after_ms": after_ms });
-        let body =
-            json!({ "keys": [key], "outcome": "never-happened", "by": "ana", "export": export });
-        post("/keys/resolve", body).await["results"][0]["result"].take()
-    };
-    let (sent, long_ago) = (&record["key_digest"], "2000-01-01T00:00:00Z");
-    assert_eq!(result(&json!("ab".repeat(16)), long_ago, Some(0)).await, "moved-on", "another key");
-    assert_eq!(result(sent, END_OF_TIME, Some(0)).await, "moved-on", "another time");
-    assert_eq!(result(sent, long_ago, None).await, "moved-on", "the timeout is not over");
-    shop.gateway.reload(policy(&shop.upstream, payments().set("on_unknown", "\"retry\""))).await;
-    assert_eq!(result(sent, long_ago, Some(0)).await, "moved-on", "it may have been repeated");
-    assert_eq!(shop.audited("resolve").len(), 0);
+case!(on all,
+    async fn the_gateway_holds_an_export_against_the_record_and_todays_policy(store) {
+        const END_OF_TIME: &str = "2999-01-01T00:00:00Z";
+        let shop = Shop::start(store, payments()).await;
+        shop.lose(pay(ANA, "lost")).await;
+        let post = async |path: &str, body: Value| {
+            let answer = shop.gateway.admin(&Request::post(path).json(&body.to_string())).await;
+            serde_json::from_slice::<Value>(&answer.body).expect("JSON")
+        };
+        let record = post("/keys/labels", json!({ "state": "unknown" })).await["records"][0].take();
+        let result = async |key_digest: &Value, since: &str, after_ms: Option<u64>| {
+            let mut key = named(&record);
+            key["key_digest"] = key_digest.clone();
+            let export = json!({ "since": since, "until": END_OF_TIME, "after_ms": after_ms });
+            let body =
+                json!({ "keys": [key], "outcome": "never-happened", "by": "ana", "export": export });
+            post("/keys/resolve", body).await["results"][0]["result"].take()
+        };
+        let (sent, long_ago) = (&record["key_digest"], "2000-01-01T00:00:00Z");
+        assert_eq!(result(&json!("ab".repeat(16)), long_ago, Some(0)).await, "moved-on", "another key");
+        assert_eq!(result(sent, END_OF_TIME, Some(0)).await, "moved-on", "another time");
+        assert_eq!(result(sent, long_ago, None).await, "moved-on", "the timeout is not over");
+        shop.gateway.reload(policy(&shop.upstream, payments().set("on_unknown", "\"retry\""))).await;
+        assert_eq!(result(sent, long_ago, Some(0)).await, "moved-on", "it may have been repeated");
+        assert_eq!(shop.audited("resolve").len(), 0);
 
-    shop.gateway.reload(policy(&shop.upstream, payments())).await;
-    assert_eq!(result(sent, long_ago, Some(0)).await, "resolved");
-    shop.gateway.send(pay(ANA, "lost")).await.is_fresh(201);
-}
+        shop.gateway.reload(policy(&shop.upstream, payments())).await;
+        assert_eq!(result(sent, long_ago, Some(0)).await, "resolved");
+        shop.gateway.send(pay(ANA, "lost")).await.is_fresh(201);
+    }
+);
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_list_of_more_than_one_page_is_resolved_through_a_pipe() {
-    let shop = Shop::start(StoreKind::Redis, payments()).await;
-    shop.lose(pay(ANA, "lost")).await;
-    large::fill(&shop.store, 1100);
-    let listed = keys(&shop.gateway, "list", &["--state", "all", "--all"]);
-    assert_ends(&listed, "1101 all");
-    let resolve = |input: &str| shop.piped(input, "resolve", &["-", "completed", "--by", "ana"]);
-    assert_refused(&resolve(&listed.out), "line 1102: must be");
+case!(on all,
+    async fn a_list_of_more_than_one_page_is_resolved_through_a_pipe(store) {
+        let shop = Shop::start(store, payments()).await;
+        shop.lose(pay(ANA, "lost")).await;
+        large::fill(&shop.store, 1100);
+        let listed = keys(&shop.gateway, "list", &["--state", "all", "--all"]);
+        assert_ends(&listed, "1101 all");
+        let resolve = |input: &str| shop.piped(input, "resolve", &["-", "completed", "--by", "ana"]);
+        assert_refused(&resolve(&listed.out), "line 1102: must be");
 
-    let lines = listed.out.replace("1101 all", "1101 unknown");
-    assert_ends(&resolve(&lines), "1101 of 1101 resolved");
-    assert_eq!(shop.audited("resolve").len(), 1101);
-    shop.assert_not_kept(pay(ANA, "lost")).await;
-    let again = resolve(lines.lines().next().expect("a line"));
-    assert!(
-        again.code == Some(3) && again.out.ends_with("has changed\n0 of 1 resolved\n"),
-        "{again:?}"
-    );
-}
+        let lines = listed.out.replace("1101 all", "1101 unknown");
+        assert_ends(&resolve(&lines), "1101 of 1101 resolved");
+        assert_eq!(shop.audited("resolve").len(), 1101);
+        shop.assert_not_kept(pay(ANA, "lost")).await;
+        let again = resolve(lines.lines().next().expect("a line"));
+        assert!(
+            again.code == Some(3) && again.out.ends_with("has changed\n0 of 1 resolved\n"),
+            "{again:?}"
+        );
+    }
+);
 
 /// The server answers as the admin API of 0.2.0 does.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,4 +1,7 @@
 //! Keys with an unknown outcome, and how an operator or a probe resolves them.
+//!
+//! Some tests name their store, because the gateway and the commands judge requests, probes and files before they
+//! change a record.
 
 mod audit_log;
 mod command_line;

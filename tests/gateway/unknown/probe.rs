@@ -370,7 +370,7 @@ case!(on all,
     }
 );
 
-case!(on shared,
+case!(on shared because "it needs two gateways",
     async fn fault_d6_another_gateway_probes_the_key_of_a_dead_one(store) {
         let policy = |upstream: &Upstream| {
             Policy::with(upstream).route(route("").set("lease", "\"200ms\""))

@@ -125,7 +125,7 @@ async fn a_success_under_one_host_does_not_vouch_for_another_host() {
     assert_eq!(probe_count(gateway, "unreliable").await, 1);
 }
 
-case!(on shared,
+case!(on shared because "it needs two gateways",
     async fn a_gateway_without_a_success_does_not_keep_another_from_freeing_kept_keys(store) {
         let policy = |it: &Upstream| Policy::with(it).route(route("tries = 1").set("keep_key", "true"));
         let World { gateway, upstream, store } = World::start(store, policy).await;

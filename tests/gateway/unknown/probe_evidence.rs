@@ -64,31 +64,32 @@ async fn a_slow_probe_counts_by_the_time_of_its_question() {
     assert_eq!((runs(upstream), probe_count(gateway, "too-early").await), (1, 1));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_probe_frees_nothing_while_an_owner_without_its_lease_may_still_wait() {
-    const TIMEOUT: Duration = Duration::from_secs(3);
-    let policy = |upstream: &Upstream| {
-        let route =
-            route("").set("lease", "\"1s\"").set("upstream_timeout", &format!("\"{TIMEOUT:?}\""));
-        Policy::with(upstream).route(route)
-    };
-    let world = World::start(StoreKind::Redis, policy).await;
-    let World { gateway: owner, upstream, .. } = &world;
-    let other = Gateway::start(&world.store, policy(upstream)).await;
-    answer_probes(upstream, |_| Reply::status(404));
-    succeed_once(&other).await;
-    upstream.next(Reply::counted(1).held_by(&Gate::new()));
-    let (mut client, began) = (owner.connect().await, Instant::now());
-    client.send(&payment(KEY)).await.expect("sent");
-    upstream.until_runs(2).await;
-    owner.pause();
-    until("the retry to run", async || {
-        (other.send(payment(KEY)).await.outcome() == Some("fresh")).then_some(())
-    })
-    .await;
-    assert!(began.elapsed() > TIMEOUT, "{:?}", began.elapsed());
-    assert!(probe_count(&other, "too-early").await > 0);
-}
+case!(on shared because "it needs two gateways",
+    async fn a_probe_frees_nothing_while_an_owner_without_its_lease_may_still_wait(store) {
+        const TIMEOUT: Duration = Duration::from_secs(3);
+        let policy = |upstream: &Upstream| {
+            let route =
+                route("").set("lease", "\"1s\"").set("upstream_timeout", &format!("\"{TIMEOUT:?}\""));
+            Policy::with(upstream).route(route)
+        };
+        let world = World::start(store, policy).await;
+        let World { gateway: owner, upstream, .. } = &world;
+        let other = Gateway::start(&world.store, policy(upstream)).await;
+        answer_probes(upstream, |_| Reply::status(404));
+        succeed_once(&other).await;
+        upstream.next(Reply::counted(1).held_by(&Gate::new()));
+        let (mut client, began) = (owner.connect().await, Instant::now());
+        client.send(&payment(KEY)).await.expect("sent");
+        upstream.until_runs(2).await;
+        owner.pause();
+        until("the retry to run", async || {
+            (other.send(payment(KEY)).await.outcome() == Some("fresh")).then_some(())
+        })
+        .await;
+        assert!(began.elapsed() > TIMEOUT, "{:?}", began.elapsed());
+        assert!(probe_count(&other, "too-early").await > 0);
+    }
+);
 
 case!(on all,
     async fn an_answer_to_the_question_of_an_earlier_policy_frees_nothing(store) {

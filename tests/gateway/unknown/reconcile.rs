@@ -200,34 +200,35 @@ async fn no_option_frees_a_key_that_stands_in_the_file() {
     shop.gateway.send(pay(ANA, "lost")).await.is_fresh(201);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_key_is_not_freed_if_the_file_could_not_have_had_it() {
-    let shop = Shop::start(StoreKind::Embedded, payments()).await;
-    shop.lose(pay(ANA, "ran")).await;
-    shop.lose(pay(ANA, "lost")).await;
-    let lost = [shop.record(ANA, "lost")["identity"].clone()];
-    let run = |arguments: &[&[&str]]| shop.piped("ran\n", "reconcile", &arguments.concat());
+case!(on all,
+    async fn a_key_is_not_freed_if_the_file_could_not_have_had_it(store) {
+        let shop = Shop::start(store, payments()).await;
+        shop.lose(pay(ANA, "ran")).await;
+        shop.lose(pay(ANA, "lost")).await;
+        let lost = [shop.record(ANA, "lost")["identity"].clone()];
+        let run = |arguments: &[&[&str]]| shop.piped("ran\n", "reconcile", &arguments.concat());
 
-    let at_once = run(&[&["-", "--json"], &FREE, &[&now()]]);
-    assert_eq!(left(&at_once, "may-be-under-way"), lost, "{at_once:?}");
-    assert_eq!(at_once.json()["range"]["after"], "30s");
+        let at_once = run(&[&["-", "--json"], &FREE, &[&now()]]);
+        assert_eq!(left(&at_once, "may-be-under-way"), lost, "{at_once:?}");
+        assert_eq!(at_once.json()["range"]["after"], "30s");
 
-    let file = shop.file("ran\n");
-    let written = SystemTime::now() - Duration::from_secs(600);
-    std::fs::File::open(&file).and_then(|file| file.set_modified(written)).expect("an old file");
-    let old = run(&[&[&file, "--json"], &FREE, &[&now()], &NO_WAIT]);
-    assert_eq!(left(&old, "outside-range"), lost, "{old:?}");
+        let file = shop.file("ran\n");
+        let written = SystemTime::now() - Duration::from_secs(600);
+        std::fs::File::open(&file).and_then(|file| file.set_modified(written)).expect("an old file");
+        let old = run(&[&[&file, "--json"], &FREE, &[&now()], &NO_WAIT]);
+        assert_eq!(left(&old, "outside-range"), lost, "{old:?}");
 
-    shop.gateway.reload(policy(&shop.upstream, payments().set("on_unknown", "\"retry\""))).await;
-    let repeating = run(&[&["-", "--json"], &FREE, &[&now()], &NO_WAIT]);
-    assert_eq!(left(&repeating, "may-be-repeated"), lost, "{repeating:?}");
+        shop.gateway.reload(policy(&shop.upstream, payments().set("on_unknown", "\"retry\""))).await;
+        let repeating = run(&[&["-", "--json"], &FREE, &[&now()], &NO_WAIT]);
+        assert_eq!(left(&repeating, "may-be-repeated"), lost, "{repeating:?}");
 
-    shop.gateway.reload(policy(&shop.upstream, payments().set("forward_as", "\"none\""))).await;
-    shop.lose(pay(ANA, "unsent")).await;
-    let output = free_others(&shop, "ran\n", &["--json"]);
-    assert_eq!(left(&output, "not-forwarded"), [shop.record(ANA, "unsent")["identity"].clone()]);
-    shop.gateway.send(pay(ANA, "unsent")).await.is_unknown();
-}
+        shop.gateway.reload(policy(&shop.upstream, payments().set("forward_as", "\"none\""))).await;
+        shop.lose(pay(ANA, "unsent")).await;
+        let output = free_others(&shop, "ran\n", &["--json"]);
+        assert_eq!(left(&output, "not-forwarded"), [shop.record(ANA, "unsent")["identity"].clone()]);
+        shop.gateway.send(pay(ANA, "unsent")).await.is_unknown();
+    }
+);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_record_without_a_label_is_left_and_its_risk_must_be_accepted() {

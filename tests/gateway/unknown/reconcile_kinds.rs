@@ -36,33 +36,34 @@ case!(on all,
     }
 );
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_dry_run_shows_the_kinds_and_only_named_ones_are_freed() {
-    let shop = start(StoreKind::Embedded, "true").await;
-    for (path, key) in
-        [("/shops/1/orders", "a"), ("/users/7", "b"), ("/users/8", "c"), ("/users/bob", "d")]
-    {
-        shop.lose(post(path, key)).await;
+case!(on all,
+    async fn the_dry_run_shows_the_kinds_and_only_named_ones_are_freed(store) {
+        let shop = start(store, "true").await;
+        for (path, key) in
+            [("/shops/1/orders", "a"), ("/users/7", "b"), ("/users/8", "c"), ("/users/bob", "d")]
+        {
+            shop.lose(post(path, key)).await;
+        }
+        let shown =
+            shop.piped("placed\n", "reconcile", &[&["-"], &FREE[..], &[&now()], &NO_WAIT].concat());
+        for text in [
+            "never happened: 1\n      1  POST /shops/{id}/orders\n\nleft, not-covered: 3\n",
+            "      1  POST /users/bob\n      2  POST /users/{id}\n",
+        ] {
+            assert!(shown.out.contains(text), "{text}: {shown:#?}");
+        }
+        assert_refused(&free_others(&shop, "placed\n", &["--covers", "/users"]), "a method and a path");
+        for (kind, freed, left) in
+            [("PUT /users/*", 0, 4), ("POST /users/{id}", 2, 2), ("post /users/*", 1, 1), ("all", 1, 0)]
+        {
+            let output = free_others(&shop, "placed\n", &["--covers", kind]);
+            assert_ends(
+                &output,
+                &format!("resolved: 0 completed, {freed} never happened, {left} left"),
+            );
+        }
     }
-    let shown =
-        shop.piped("placed\n", "reconcile", &[&["-"], &FREE[..], &[&now()], &NO_WAIT].concat());
-    for text in [
-        "never happened: 1\n      1  POST /shops/{id}/orders\n\nleft, not-covered: 3\n",
-        "      1  POST /users/bob\n      2  POST /users/{id}\n",
-    ] {
-        assert!(shown.out.contains(text), "{text}: {shown:#?}");
-    }
-    assert_refused(&free_others(&shop, "placed\n", &["--covers", "/users"]), "a method and a path");
-    for (kind, freed, left) in
-        [("PUT /users/*", 0, 4), ("POST /users/{id}", 2, 2), ("post /users/*", 1, 1), ("all", 1, 0)]
-    {
-        let output = free_others(&shop, "placed\n", &["--covers", kind]);
-        assert_ends(
-            &output,
-            &format!("resolved: 0 completed, {freed} never happened, {left} left"),
-        );
-    }
-}
+);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_file_may_lack_only_the_successes_of_kinds_that_are_not_named() {

@@ -231,7 +231,7 @@ case!(on all,
     }
 );
 
-case!(on shared,
+case!(on shared because "it needs two gateways",
     /// It is listed as unknown when its lease has expired.
     async fn fault_g4_the_key_of_a_dead_gateway_is_resolved_at_another(store) {
         let policy = |upstream: &Upstream| Policy::payments_with(upstream, "lease", "\"200ms\"");
@@ -258,7 +258,7 @@ case!(on shared,
     }
 );
 
-case!(on redis,
+case!(on redis because "it damages a record with a command of Redis",
     /// A record that cannot be read is unknown. It cannot be completed, only removed.
     async fn fault_h1_a_damaged_record_is_removed_by_the_operator(store) {
         let world = World::payments(store).await;

@@ -112,7 +112,7 @@ case!(on all,
     }
 );
 
-case!(on redis,
+case!(on redis because "it counts commands of Redis",
     async fn reading_totals_and_lists_does_not_scan_and_no_key_is_stored_by_default(store) {
         let World { gateway, upstream, store } = World::payments(store).await;
         make_unknown(&gateway, &upstream, KEY).await;
@@ -124,7 +124,7 @@ case!(on redis,
     }
 );
 
-case!(on shared,
+case!(on shared because "it needs two gateways",
     async fn a_key_that_a_retry_takes_over_at_another_gateway_leaves_the_totals(store) {
         let policy = |upstream: &Upstream| Policy::payments_with(upstream, "on_unknown", "\"retry\"");
         let World { gateway, upstream, store } = World::start(store, policy).await;
@@ -171,7 +171,7 @@ case!(on all,
     }
 );
 
-case!(on redis,
+case!(on redis because "it reads all values with commands of Redis",
     async fn a_kept_key_is_sealed_and_leaves_the_store_when_it_is_settled(store) {
         let (upstream, store) = (Upstream::start().await, Store::start(store));
         let holds_key = |key: &str| {
@@ -199,9 +199,18 @@ case!(on redis,
 );
 
 case!(on all,
+    async fn edition_1_keeps_an_unknown_record_as_long_as_an_answer(store) {
+        let policy = |it: &_| Policy::payments_with(it, "retention", "\"100s\"").edition_1();
+        let World { gateway, upstream, store: _store } = &World::start(store, policy).await;
+        make_unknown(gateway, upstream, KEY).await;
+        assert_eq!(kept_for(&gateway.unknown_keys().await[0]), 100);
+    }
+);
+
+case!(on all,
     async fn edition_2_keeps_an_unknown_record_longer_until_it_is_settled(store) {
         let policy = |upstream: &Upstream| {
-            format!("edition = 2\n{}", Policy::payments_with(upstream, "retention", "\"100s\""))
+            Policy::payments_with(upstream, "retention", "\"100s\"")
         };
         let World { gateway, upstream, store: _store } = &World::start(store, policy).await;
         make_unknown(gateway, upstream, KEY).await;
@@ -243,7 +252,7 @@ fn with_denying_probe(upstream: &Upstream, mode: &str) -> Policy {
     Policy::with(upstream).route(route.set("mode", mode))
 }
 
-case!(on shared,
+case!(on shared because "it needs two gateways",
     async fn a_key_from_shadow_mode_raises_no_alert_and_is_not_probed_from_the_store(store) {
         let world = World::start(store, |upstream| with_denying_probe(upstream, "\"shadow\"")).await;
         let World { gateway, upstream, .. } = &world;

@@ -53,7 +53,9 @@ async fn outcomes(world: &World, key: &str, answer: &str) -> (String, String) {
 /// Also on a route that lists 503 under `release`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_503_releases_the_key_unless_the_proxy_had_sent_the_request() {
-    for settle in ["{}", "{ release = [404, 429, 503], unknown = [\"5xx\"] }"] {
+    for settle in
+        ["{ require_evidence = false }", "{ release = [404, 429, 503], unknown = [\"5xx\"] }"]
+    {
         let policy = |upstream: &Upstream| Policy::payments_with(upstream, "settle", settle);
         let world = World::start(StoreKind::Embedded, policy).await;
         for (name, answer) in [
@@ -129,7 +131,9 @@ async fn a_known_timeout_page_leaves_the_key_unknown() {
     let google = "Server: Google Frontend\r\nContent-Type: text/plain\r\n";
     let akka = "The server was not able to produce a timely response to your request.";
     let spring = r#"{"exception":"org.springframework.web.context.request.async.AsyncRequestTimeoutException"}"#;
-    for (settle, is_written) in [("{}", false), ("{ release = [503] }", true)] {
+    for (settle, is_written) in
+        [("{}", false), ("{ require_evidence = false }", false), ("{ release = [503] }", true)]
+    {
         let answers: [(&str, bool); 11] = [
             (&response(503, "", GO_TIMEOUT), false),
             // Apache marks each 503, but only its own page is believed.
@@ -153,7 +157,7 @@ async fn a_known_timeout_page_leaves_the_key_unknown() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_route_can_require_evidence_before_a_503_or_408_frees_the_key() {
     let (busy, empty) = (response(503, "", "busy"), response(408, "", ""));
-    assert_released("{}", &[(&busy, true), (&empty, true)]).await;
+    assert_released("{ require_evidence = false }", &[(&busy, true), (&empty, true)]).await;
     assert_released(
         "{ require_evidence = true, release = [503] }",
         &[(&busy, true), (&empty, false)],
@@ -188,7 +192,6 @@ async fn the_second_edition_requires_evidence_unless_the_route_says_no() {
             Some(settle) => Policy::payments_with(upstream, "settle", settle),
             None => Policy::payments(upstream),
         };
-        let policy = |upstream: &Upstream| format!("edition = 2\n{}", policy(upstream));
         let world = World::start(StoreKind::Embedded, policy).await;
         assert_eq!(outcomes(&world, "busy", &busy).await.0, bare, "{settle:?}");
         assert_eq!(outcomes(&world, "empty", &response(408, "", "")).await.0, bare, "{settle:?}");

@@ -129,20 +129,21 @@ case!(on all,
     }
 );
 
-/// "Redeliver" in GitHub sends the same id again.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_redelivery_after_the_retention_runs() {
-    let store = Store::start(StoreKind::Embedded);
-    let (upstream, gateway) = receiving(&store, "{ style = \"github\" }", "1s").await;
-    let pressed = || delivery("/hooks/ci", &[("X-GitHub-Delivery", "72d3162e")]);
-    gateway.send(pressed()).await.is_fresh(201);
-    wait::until("the record to expire", async || {
-        let again = gateway.send(pressed()).await;
-        (again.outcome() == Some("fresh")).then_some(())
-    })
-    .await;
-    assert_eq!(upstream.runs(), 2);
-}
+case!(on all,
+    /// "Redeliver" in GitHub sends the same id again.
+    async fn a_redelivery_after_the_retention_runs(kind) {
+        let store = Store::start(kind);
+        let (upstream, gateway) = receiving(&store, "{ style = \"github\" }", "1s").await;
+        let pressed = || delivery("/hooks/ci", &[("X-GitHub-Delivery", "72d3162e")]);
+        gateway.send(pressed()).await.is_fresh(201);
+        wait::until("the record to expire", async || {
+            let again = gateway.send(pressed()).await;
+            (again.outcome() == Some("fresh")).then_some(())
+        })
+        .await;
+        assert_eq!(upstream.runs(), 2);
+    }
+);
 
 /// The receiver checks the signature over `svix-id`, so that header must arrive unchanged.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

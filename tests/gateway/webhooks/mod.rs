@@ -1,4 +1,6 @@
 //! Webhooks: an event is delivered until the receiver accepts it, and then no more.
+//!
+//! Some tests name their store, because ids and signatures are read before the store is asked.
 
 mod check;
 mod deliveries;

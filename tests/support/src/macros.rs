@@ -3,17 +3,27 @@
 /// Defines one test for each store.
 ///
 /// `case!(on all, async fn name(store) { … })` becomes a module `name` with the tests `embedded`, `redis` and
-/// `postgres`. `on shared` omits the first, for cases about several gateways. `on both` omits the last, for cases
-/// that need the channels of Redis. `on redis` is for cases about Redis itself.
+/// `postgres`. A case that leaves out a store must say why:
+///
+/// - `on shared because "it needs two gateways"` runs on Redis and PostgreSQL;
+/// - `on redis because "only Redis evicts"` runs on Redis.
+///
+/// So every case runs on Redis. The profiles in `.config/nextest.toml` rely on that.
 #[macro_export]
 macro_rules! case {
     (on all, $($case:tt)*) => {
-        $crate::case!([embedded Embedded, redis Redis, postgres Postgres] $($case)*);
+        $crate::case!(@tests [embedded Embedded, redis Redis, postgres Postgres] $($case)*);
     };
-    (on shared, $($case:tt)*) => { $crate::case!([redis Redis, postgres Postgres] $($case)*); };
-    (on both, $($case:tt)*) => { $crate::case!([embedded Embedded, redis Redis] $($case)*); };
-    (on redis, $($case:tt)*) => { $crate::case!([redis Redis] $($case)*); };
-    ([$($test:ident $kind:ident),+] $(#[$meta:meta])* async fn $name:ident($store:ident) $body:block) => {
+    (on shared because $reason:literal, $($case:tt)*) => {
+        $crate::case!(@tests [redis Redis, postgres Postgres] $($case)*);
+    };
+    (on redis because $reason:literal, $($case:tt)*) => {
+        $crate::case!(@tests [redis Redis] $($case)*);
+    };
+    (on $($other:tt)*) => {
+        compile_error!(r#"write `on all`, or say why not: `on shared because "…"`, `on redis because "…"`"#);
+    };
+    (@tests [$($test:ident $kind:ident),+] $(#[$meta:meta])* async fn $name:ident($store:ident) $body:block) => {
         $(#[$meta])*
         mod $name {
             use super::*;

@@ -50,13 +50,18 @@ impl Route {
         self
     }
 
+    /// A retry during the first attempt gets `in-progress` at once.
+    pub fn without_waiting(self) -> Self {
+        self.set("in_flight", "\"conflict\"")
+    }
+
     /// Scope by this header.
     pub fn scope_header(self, name: &str) -> Self {
         self.set("scope", &format!("{{ header = {name:?} }}"))
     }
 }
 
-/// A policy file, less listener, admin and store, which the harness adds.
+/// A policy file, less edition, listener, admin and store, which the harness adds.
 #[derive(Clone, Debug, Default)]
 pub struct Policy {
     sections: Vec<String>,
@@ -118,6 +123,21 @@ impl Policy {
     pub fn route(mut self, route: Route) -> Self {
         self.routes.push(route);
         self
+    }
+
+    /// Applies [`Route::without_waiting`] to each guarded route so far.
+    pub fn without_waiting(mut self) -> Self {
+        for route in &mut self.routes {
+            if route.fields.iter().any(|(name, _)| name == "key") {
+                *route = route.clone().without_waiting();
+            }
+        }
+        self
+    }
+
+    /// Selects edition 1, for a test of its defaults. Any other test names the setting that it needs.
+    pub fn edition_1(self) -> Self {
+        self.section("edition = 1")
     }
 
     /// Adds a section verbatim.

@@ -79,6 +79,15 @@ impl Store {
         }
     }
 
+    /// Kills the server; panics on the embedded store.
+    pub fn kill(&mut self) {
+        match &mut self.backing {
+            Backing::Redis(server) => server.kill(),
+            Backing::Postgres(server) => server.kill(),
+            Backing::Embedded(_) => panic!("the embedded store has no server"),
+        }
+    }
+
     /// The Redis server; panics on another store.
     pub fn server(&mut self) -> &mut RedisServer {
         match &mut self.backing {

@@ -132,6 +132,11 @@ impl Reply {
         }
     }
 
+    /// A 503 that frees the key: its `Retry-After` shows that nothing has run.
+    pub fn busy() -> Self {
+        Self::status(503).header("Retry-After", "1")
+    }
+
     /// The default reply. It contains the number of the execution, so a second execution cannot be
     /// mistaken for a replay.
     pub fn counted(run: usize) -> Self {

@@ -39,6 +39,11 @@ impl World {
         Self::start(kind, Policy::payments).await
     }
 
+    /// The same, but a retry during the first attempt gets `in-progress` at once.
+    pub async fn without_waiting(kind: StoreKind) -> Self {
+        Self::start(kind, |upstream| Policy::payments(upstream).without_waiting()).await
+    }
+
     /// Sends one request over a connection of its own.
     #[track_caller]
     pub fn send(&self, request: Request) -> impl Future<Output = Answer> + Send + use<> {

@@ -62,13 +62,18 @@ async fn oncegate_on_its_embedded_store_passes_every_case() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn oncegate_on_postgres_passes_every_case() {
+    passes_everything(StoreKind::Postgres, "").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn oncegate_on_redis_passes_every_case() {
     passes_everything(StoreKind::Redis, "").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn oncegate_passes_every_case_when_retries_wait_for_the_answer() {
-    passes_everything(StoreKind::Embedded, "in_flight = { wait = \"30s\" }").await;
+async fn oncegate_passes_every_case_when_retries_do_not_wait() {
+    passes_everything(StoreKind::Embedded, "in_flight = \"conflict\"").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

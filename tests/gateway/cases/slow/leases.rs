@@ -17,7 +17,7 @@ case!(on all,
     /// The call takes three leases. The gateway renews the lease meanwhile.
     async fn a_call_longer_than_its_lease_keeps_its_reservation(store) {
         let world = World::start(store, |upstream| {
-            Policy::payments_with(upstream, "lease", "\"2s\"")
+            Policy::payments_with(upstream, "lease", "\"2s\"").without_waiting()
         })
         .await;
         let gate = Gate::new();
@@ -55,7 +55,7 @@ async fn pause_in_flight(
     client
 }
 
-case!(on shared,
+case!(on shared because "it needs two gateways",
     /// The owner is paused beyond its lease, and another gateway takes over. The new owner's
     /// response is stored. The old owner's client gets its own response, marked `not-stored`.
     async fn a_stalled_owner_does_not_overwrite_its_successor(store) {
@@ -79,17 +79,17 @@ case!(on shared,
     }
 );
 
-case!(on shared,
+case!(on shared because "it needs two gateways",
     /// The upstream tells the old owner that nothing was executed. That release must not remove the
     /// successor's reservation.
     async fn a_stalled_owner_does_not_release_its_successor(store) {
         let upstream = Upstream::start().await;
         let store = Store::start(store);
-        let policy = retrying_policy(&upstream).to_string();
+        let policy = retrying_policy(&upstream).without_waiting().to_string();
         let one = Gateway::start(&store, &policy).await;
         let two = Gateway::start(&store, &policy).await;
         let (first, second) = (Gate::new(), Gate::new());
-        upstream.next(Reply::status(503).held_by(&first));
+        upstream.next(Reply::busy().held_by(&first));
         upstream.next(Reply::counted(2).held_by(&second));
         let client = pause_in_flight(&one, &upstream).await;
         let old_owner = async {

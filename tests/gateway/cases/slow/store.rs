@@ -9,7 +9,7 @@ use oncegate_test_support::wait::until;
 use oncegate_test_support::world::{KEY, payment};
 use oncegate_test_support::{Gate, Policy, Reply, Upstream, World, case};
 
-case!(on redis,
+case!(on redis because "it pauses the one process of Redis",
     /// The response is marked, and the retry does not run.
     async fn a_response_that_cannot_be_stored_still_reaches_the_client(store) {
         let mut world = World::payments(store).await;
@@ -34,7 +34,7 @@ case!(on redis,
     }
 );
 
-case!(on redis,
+case!(on redis because "it changes settings of Redis",
     /// `/readyz` gives the reason. The gateway recovers without a restart.
     async fn the_gateway_is_not_ready_while_redis_refuses_writes(store) {
         let world = World::payments(store).await;
@@ -64,7 +64,7 @@ case!(on redis,
     }
 );
 
-case!(on redis,
+case!(on redis because "only Redis has slots",
     /// Each step of a request works, whichever primary has the key.
     async fn on_a_cluster_every_script_touches_one_slot(_store) {
         let cluster = RedisCluster::start();
@@ -93,7 +93,7 @@ case!(on redis,
     }
 );
 
-case!(on redis,
+case!(on redis because "it takes long, and the embedded store's cache would count",
     /// The second half of the keys takes less memory than a table with one lock for each key would.
     /// `ONCEGATE_KEYS=100000` tries more keys, and takes minutes.
     async fn memory_does_not_grow_with_the_number_of_keys(store) {

@@ -99,7 +99,7 @@ async fn an_interrupted_move_refuses_changes_until_it_is_cancelled_or_finished()
     slow.await.expect("the client lives").is_fresh(201);
     refused(&unmark(&source, &[]).await, 3, "has moved to");
     refused(&copy(&source.url(), &elsewhere.url(), &[]).await, 3, "Copy from there");
-    let new = Gateway::start(&target, Policy::payments(&upstream)).await;
+    let new = Gateway::start(&target, Policy::payments(&upstream).without_waiting()).await;
     new.send(payment("new")).await.is_replay_of(paid.is_fresh(201));
     new.send(payment("lost")).await.is_unknown();
     assert_eq!(new.send(payment("slow")).await.status, 409);

@@ -66,6 +66,8 @@ impl Shop {
         let probe = "{ path = \"/v1/charges/by-key/{key}\", answer = \"probe\", after = \"1s\", \
                      completed = { status = [200] }, never_happened = { status = [404] } }";
         let route = Route::guarded("charge", CHARGES).set("lease", "\"1s\"").set("probe", probe);
+        // The relay and the consumer must cope with `in-progress`, and choose their own pause after a bare 503.
+        let route = route.without_waiting().set("settle", "{ require_evidence = false }");
         Policy::with(&self.payments).route(route)
     }
 

@@ -146,9 +146,10 @@ impl Site {
     }
 
     fn launch(&self, name: &str, rules: Rules) -> Launch {
+        // Edition 1 is the only one that every release has.
         // No time limit may decide an answer: these are debug builds, maybe on a busy machine.
         let mut settings = format!(
-            "[upstream.api]\nendpoints = [{:?}]\ntimeout = \"5m\"\n\n\
+            "edition = 1\n[upstream.api]\nendpoints = [{:?}]\ntimeout = \"5m\"\n\n\
              [plugin_limits]\nwall_time = \"10s\"\ncompile_time = \"10m\"\n\n[secrets]\n",
             self.service.url()
         );

@@ -2,7 +2,7 @@
 
 use oncegate_test_support::case;
 
-case!(on redis,
+case!(on redis because "the experiment starts its own Redis",
     /// Two attempts at each of two hops are four executions without a key, two with a key per
     /// attempt, and one with a key per intent.
     async fn one_key_per_intent_stops_attempts_from_multiplying(store) {

@@ -46,10 +46,11 @@ impl LiveWorld {
         world
     }
 
-    /// As [`LiveWorld::start`], with a second gateway if the store is shared.
+    /// As [`LiveWorld::start`], with a second gateway on Redis. On the other stores, a retry joins a stream
+    /// only at the gateway that executes it.
     pub async fn with_peer(kind: StoreKind, routes: &[Route]) -> Self {
         let mut world = Self::start(kind, routes).await;
-        if kind != StoreKind::Embedded {
+        if kind == StoreKind::Redis {
             world.add_gateway(&world.policy(routes)).await;
         }
         world
