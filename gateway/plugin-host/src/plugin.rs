@@ -180,6 +180,7 @@ impl Plugin {
         answer: &Arc<Answer>,
     ) -> Result<Option<Settlement>, DeriveError> {
         let principal = &request.principal;
+        let _turn = self.runtime.turn(self.readable_bytes(request, Some(answer))).await;
         let (mut instance, calls_left) = self.instance(principal.as_deref()).await?;
         let (limits, needs) = (&self.runtime.limits, self.manifest.needs);
         let result = instance.settle(limits, request.clone(), needs, answer.clone()).await?;
@@ -230,12 +231,19 @@ impl Plugin {
     /// Like [`Plugin::decide`], but calls the guest for a plain key too. For its author.
     pub async fn decide_in_guest(&self, request: &Arc<Request>) -> Result<Decision, DeriveError> {
         let principal = &request.principal;
+        let _turn = self.runtime.turn(self.readable_bytes(request, None)).await;
         let (mut instance, calls_left) = self.instance(principal.as_deref()).await?;
         let (limits, needs) = (&self.runtime.limits, self.manifest.needs);
         // An error or a cancellation drops the instance here.
         let decision = instance.derive(limits, request.clone(), needs).await?;
         self.keep_for_reuse(instance, calls_left, principal.clone());
         Ok(decision)
+    }
+
+    /// The size of the bodies that a call can read.
+    fn readable_bytes(&self, request: &Request, answer: Option<&Arc<Answer>>) -> usize {
+        let of_answer = answer.and_then(|answer| answer.body.as_ref()).map_or(0, |body| body.len());
+        of_answer + if self.manifest.needs.body { request.body.len() } else { 0 }
     }
 
     /// An instance for one call, and how many more it may serve after that.

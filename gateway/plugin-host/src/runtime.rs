@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Instant;
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 use wasmtime::{Engine, Store, UpdateDeadline};
 
@@ -19,6 +19,9 @@ use crate::limits::Limits;
 use crate::reuse::IdlePool;
 use crate::ticker::Ticker;
 
+/// With larger bodies a call can hold its slot for long, because the host parses them meanwhile.
+const SMALL_BODIES_BYTES_MAX: usize = 256 << 10;
+
 pub(crate) struct Runtime {
     pub(crate) engine: Engine,
     pub(crate) ticker: Arc<Ticker>,
@@ -26,6 +29,8 @@ pub(crate) struct Runtime {
     /// One permit for each slot of the engine's pool, so that calls wait here instead of polling
     /// it.
     pub(crate) slots: Arc<Semaphore>,
+    /// Calls with large bodies leave one slot to the others. Under a memory limit there may be only two.
+    large_calls: Semaphore,
     /// Instances between two calls; each holds a slot.
     pub(crate) idle: IdlePool,
     pub(crate) next_plugin_id: AtomicU64,
@@ -41,8 +46,17 @@ impl Runtime {
         let ticker = Arc::new(Ticker::start(&engine).map_err(|error| failed(error.into()))?);
         let catalog = Catalog::new(&engine, cache, limits.compile_time).map_err(failed)?;
         let slots = Arc::new(Semaphore::new(limits.concurrent_instances.max(1) as usize));
+        let large_calls = Semaphore::new(limits.concurrent_instances.max(2) as usize - 1);
         let (idle, next_plugin_id) = (IdlePool::default(), AtomicU64::new(0));
-        Ok(Self { engine, ticker, limits, slots, idle, next_plugin_id, catalog })
+        Ok(Self { engine, ticker, limits, slots, large_calls, idle, next_plugin_id, catalog })
+    }
+
+    /// Waits until a call that can read this many bytes may take a slot. Hold the result during the call.
+    pub(crate) async fn turn(&self, bytes: usize) -> Option<SemaphorePermit<'_>> {
+        match bytes > SMALL_BODIES_BYTES_MAX {
+            true => Box::pin(self.large_calls.acquire()).await.ok(),
+            false => None,
+        }
     }
 
     /// A fresh instance, as soon as a slot is free.
@@ -85,5 +99,24 @@ impl Runtime {
             Ok(UpdateDeadline::Yield(1))
         });
         store
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn calls_with_large_bodies_leave_a_slot_to_small_ones() {
+        let limits = Limits { concurrent_instances: 2, ..Limits::default() };
+        let runtime = Runtime::start(limits, None).expect("an engine");
+        let at_once = |bytes| timeout(Duration::ZERO, runtime.turn(bytes));
+        let first = runtime.turn(1 << 20).await;
+        assert!(at_once(1 << 20).await.is_err());
+        assert!(at_once(SMALL_BODIES_BYTES_MAX).await.is_ok());
+        drop(first);
+        assert!(at_once(1 << 20).await.is_ok());
     }
 }

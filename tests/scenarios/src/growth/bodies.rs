@@ -22,7 +22,7 @@ const AT_ONCE: usize = 20;
 const MULTIPLE_MAX: f64 = 8.0;
 /// The pause between small requests.
 const SMALL_EVERY: Duration = Duration::from_millis(100);
-/// Far less than a debug build needs for a large body.
+/// Leaves room for a busy machine.
 const SMALL_LATENCY_MAX: Duration = Duration::from_secs(3);
 
 /// Sends one shape to a new gateway, and describes what was seen.

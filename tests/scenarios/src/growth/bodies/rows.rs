@@ -24,6 +24,7 @@ pub struct Row {
     pub way: Way,
     pub(super) has_caller: bool,
     /// The status for a large body that exceeds a limit of the plugin: its longest batch, or its memory.
+    /// 0.4.0 gives the same.
     pub(super) refusal: Option<u16>,
     pub(super) path: &'static str,
     /// What the recipe needs around a shape, which takes the place of `*`.

@@ -29,8 +29,9 @@ const SETTINGS: [(&str, &str); 8] = [
     ("ONCEGATE_LISTENER__ADDRESS", "127.0.0.1:0"),
     ("ONCEGATE_ADMIN__ADDRESS", "127.0.0.1:0"),
     ("ONCEGATE_PLUGIN_CACHE__SECRET", "of the tests on this machine"),
-    // For a debug build on a busy machine.
+    // With the default, the plugin for MCP times out on millions of values, and its reader would not be measured.
     ("ONCEGATE_PLUGIN_LIMITS__WALL_TIME", "10s"),
+    // For a busy machine.
     ("ONCEGATE_LISTENER__FIRST_BYTE_TIMEOUT", "60s"),
     ("ONCEGATE_LISTENER__HANDSHAKE_TIMEOUT", "60s"),
     ("ONCEGATE_LISTENER__HEADER_TIMEOUT", "60s"),
