@@ -347,11 +347,8 @@ mod tests {
             })
             .collect();
         let page = include_str!("../../../../docs/reference/metrics.md");
-        // The page also lists the metrics of `oncegate-events`.
-        let is_metric = |line: &&str| {
-            !line.starts_with("| `oncegate_events_")
-                && ["| `oncegate_", "| `process_"].iter().any(|name| line.starts_with(name))
-        };
+        let is_metric =
+            |line: &&str| ["| `oncegate_", "| `process_"].iter().any(|name| line.starts_with(name));
         let rows = page.lines().filter(is_metric);
         let mut documented: Vec<String> =
             rows.map(|row| row.split_inclusive('|').take(3).collect::<String>()).collect();
