@@ -1,5 +1,7 @@
 //! The client of a connection.
 
+#![allow(clippy::disallowed_types, reason = "the type of `Peer::way` is released")]
+
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
 

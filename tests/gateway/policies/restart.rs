@@ -120,7 +120,7 @@ async fn a_start_is_compared_with_the_last_reload() {
     let gateway = Gateway::start(&store, scoped_by(&upstream, "X-Tenant")).await;
     gateway.reload(by_account(&upstream, "\"none\"")).await;
     gateway.send(pay("key")).await.is_fresh(201);
-    until("both sets of rules to be in the register", async || {
+    until("both sets of rules to be in the policy history", async || {
         let register = store.cli(&["GET", "test:{memo-register}"]);
         (register.matches("\"since\"").count() == 2).then_some(())
     })

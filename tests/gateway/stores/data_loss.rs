@@ -32,7 +32,7 @@ async fn a_flushed_store_is_logged_shown_and_counted() {
     assert_eq!(gateway.metrics().await.sum("oncegate_violations_total", &lost), 1);
     let status = gateway.status().await;
     assert!(status["store"]["warnings"].to_string().contains("has lost all"), "{status}");
-    // The gateway goes on, and writes the register again.
+    // The gateway goes on, and writes the policy history again.
     gateway.send(payment(KEY)).await.is_fresh(201);
     until("the rules to be written again", async || {
         (store.cli(&["KEYS", "*memo-r[eu]*"]).lines().count() == 2).then_some(())

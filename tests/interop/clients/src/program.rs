@@ -22,12 +22,13 @@
 use std::collections::HashMap;
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use oncegate_test_support::process::Process;
 use oncegate_test_support::wait::until;
+use parking_lot::Mutex;
 use tokio::io::AsyncWriteExt;
 use tokio::process::ChildStdin;
 use tokio::sync::oneshot;
@@ -111,6 +112,8 @@ async fn listen(mut lines: Output, waiting: Waiting) {
     locked(&waiting).clear();
 }
 
-fn locked(waiting: &Waiting) -> std::sync::MutexGuard<'_, HashMap<usize, oneshot::Sender<Answer>>> {
-    waiting.lock().expect("nothing panics under this lock")
+fn locked(
+    waiting: &Waiting,
+) -> parking_lot::MutexGuard<'_, HashMap<usize, oneshot::Sender<Answer>>> {
+    waiting.lock()
 }

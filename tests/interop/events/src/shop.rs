@@ -1,11 +1,12 @@
 //! A shop: its orders and outbox in a database, a payments service that counts, and how they are joined.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 
 use oncegate_test_support::upstream::{End, Execution};
 use oncegate_test_support::{Gateway, Policy, Reply, Request, Route, Upstream};
+use parking_lot::Mutex;
 use tokio_postgres::Client;
 
 use crate::postgres::Postgres;
@@ -37,7 +38,7 @@ impl Shop {
             if is_of_other_client(execution) {
                 return Reply::status(200);
             }
-            let mut charged = known.lock().expect("no test panics with the lock");
+            let mut charged = known.lock();
             if execution.method == "GET" {
                 let key = execution.path().rsplit('/').next().unwrap_or_default();
                 let key = key.replace("%3A", ":");
@@ -73,7 +74,7 @@ impl Shop {
 
     /// How many charges there were.
     pub fn charged(&self) -> usize {
-        self.charged.lock().expect("no test panics with the lock").len()
+        self.charged.lock().len()
     }
 
     /// The charges, without the questions of probes.

@@ -4,11 +4,12 @@
 use std::collections::HashMap;
 use std::io::{self, BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::thread;
 
 use oncegate_test_support::process::{Process, Signal};
+use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::oneshot;
 
@@ -17,8 +18,6 @@ pub(crate) type Outcome = Result<Value, String>;
 
 /// The calls that wait for their line. `None` after the program has ended.
 type Waiting = Arc<Mutex<Option<HashMap<u64, oneshot::Sender<Outcome>>>>>;
-
-const UNPOISONED: &str = "nothing panics under this lock";
 
 pub(crate) struct Client {
     process: Process,
@@ -38,7 +37,7 @@ impl Client {
             for line in output.lines().map_while(Result::ok) {
                 // Libraries print other lines.
                 let Ok(line) = serde_json::from_str::<Value>(&line) else { continue };
-                let mut calls = answered.lock().expect(UNPOISONED);
+                let mut calls = answered.lock();
                 let call = line["id"].as_u64().and_then(|id| calls.as_mut()?.remove(&id));
                 let outcome = match line["error"].as_str() {
                     Some(error) => Err(error.to_owned()),
@@ -46,7 +45,7 @@ impl Client {
                 };
                 let _ = call.map(|call| call.send(outcome));
             }
-            answered.lock().expect(UNPOISONED).take();
+            answered.lock().take();
         });
         Ok(Self { process, waiting, calls: AtomicU64::new(0) })
     }
@@ -55,7 +54,7 @@ impl Client {
     pub(crate) async fn call(&self, function: &str, arguments: Value) -> Outcome {
         let id = self.calls.fetch_add(1, Ordering::Relaxed);
         let (sender, outcome) = oneshot::channel();
-        let _ = self.waiting.lock().expect(UNPOISONED).as_mut().map(|all| all.insert(id, sender));
+        let _ = self.waiting.lock().as_mut().map(|all| all.insert(id, sender));
         let line = serde_json::json!({ "id": id, "call": function, "arguments": arguments });
         let mut input = self.process.stdin.as_ref().expect("stdin is a pipe");
         let _ = input.write_all(format!("{line}\n").as_bytes());

@@ -7,10 +7,11 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use oncegate_test_support::Gate;
 use oncegate_test_support::proxy::{FaultProxy, How};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -94,7 +95,7 @@ impl Journal {
     }
 
     fn entries(&self) -> MutexGuard<'_, Entries> {
-        self.entries.lock().expect("nothing panics under this lock")
+        self.entries.lock()
     }
 
     async fn serve(self, connection: TcpStream) -> io::Result<()> {

@@ -5,7 +5,7 @@
 //! every request, and the stores. Later changes to `kinds.txt` or `policy/` touch neither.
 //!
 //! Nothing in them expires. The release writes them with its clock in the year 2200, and an embedded
-//! store's clock never goes back, so it goes on from there. So does the register of policies. Redis and
+//! store's clock never goes back, so it goes on from there. So does the policy history. Redis and
 //! PostgreSQL have their own clocks, so their records are moved to the present when they are loaded.
 
 use std::fs;

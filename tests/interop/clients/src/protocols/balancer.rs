@@ -3,8 +3,9 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -62,7 +63,7 @@ impl Drop for Balancer {
 
 impl Shared {
     fn mark(&self) -> MutexGuard<'_, Option<(String, SocketAddr)>> {
-        self.mark.lock().expect("nothing panics under this lock")
+        self.mark.lock()
     }
 
     fn cut(&self, next: SocketAddr) {

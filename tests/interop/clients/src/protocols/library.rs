@@ -20,11 +20,12 @@
 
 use std::collections::HashMap;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 
 use oncegate_test_support::process::Process;
 use oncegate_test_support::wait::patiently;
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 use tokio::io::AsyncWriteExt;
 use tokio::process::ChildStdin;
@@ -136,5 +137,5 @@ fn text(value: &Value) -> String {
 }
 
 fn locked(running: &Running) -> MutexGuard<'_, HashMap<u64, watch::Sender<Seen>>> {
-    running.lock().expect("nothing panics under this lock")
+    running.lock()
 }

@@ -3,11 +3,11 @@
 use std::collections::HashMap;
 use std::fs;
 use std::process::Stdio;
-use std::sync::Mutex;
 
 use oncegate_test_support::score::Score;
 use oncegate_test_support::upstream::Execution;
 use oncegate_test_support::{Policy, Reply, Route, Upstream};
+use parking_lot::Mutex;
 use tokio::process::Command;
 
 use crate::curl::{Curl, succeeded};
@@ -157,7 +157,7 @@ async fn to_https() -> Score {
 fn by_connection() -> impl Fn(&Execution) -> Reply {
     let users = Mutex::new(HashMap::new());
     move |run| {
-        let mut users = users.lock().expect("no reply panics");
+        let mut users = users.lock();
         if let Some(user) = run.headers.one("Authorization") {
             users.insert(run.connection, user.to_owned());
         }
