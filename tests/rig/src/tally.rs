@@ -108,6 +108,8 @@ impl Tally {
         ] {
             *total += usize::from(applies);
             if applies && *total <= EXAMPLES_MAX {
+                let mut endings = endings.clone();
+                endings.dedup();
                 println!(
                     "{kind} order {number}: {effects} effects, {unanswered} unanswered, {endings:?}"
                 );

@@ -200,11 +200,11 @@ impl Day {
         );
         self.rig.fleet.gateway("b").write(self.drill.policy(&self.upstream, "1h"));
         let said = status.until(patience, |said| said.contains(WARNING)).await?;
-        let mut lines = said.lines().skip_while(|line| !line.contains(WARNING));
+        let mut lines = said.lines().skip_while(|line| !line.contains(": retention,"));
         let (setting, values) =
             (lines.next().unwrap_or_default(), lines.next().unwrap_or_default());
         ensure!(
-            setting.contains("retention") && values.contains("3600s at b"),
+            setting.contains(WARNING) && values.contains("3600s at b"),
             "the setting or the gateway is not named"
         );
         println!("== gateway b gets the right files again");

@@ -74,7 +74,10 @@ fn answer_order(book: &Book, request: &Execution) -> Option<Reply> {
 /// outdated when it arrives.
 fn answer_probe(book: &Book, question: &str, delay: Duration) -> Option<Reply> {
     let [revision, _caller, key] = question.split('/').collect::<Vec<_>>()[..] else { return None };
-    let Some((order, is_found)) = book.look_up(revision.parse().ok()?, key) else {
+    // A derived key has a colon, which a path encodes.
+    let key = key.replace("%3A", ":");
+    let Some((order, is_found)) = book.look_up(revision.parse().ok()?, &key) else {
+        book.journal.note(format_args!("a probe for {key}, with which no request has arrived"));
         return Some(delayed(Reply::status(404), delay));
     };
     let (reply, word) = match is_found {
