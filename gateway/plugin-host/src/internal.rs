@@ -7,9 +7,10 @@ pub use crate::view::{content_bytes, is_compressed};
 
 /// The same request as 0.3.0 parses it, to find its records.
 pub fn as_read_by_0_3(request: &Request) -> Request {
-    let mut request = request.with_route(&request.route);
-    request.cache.parsers = Parsers::V0_3;
-    request
+    let mut strict = request.with_route(&request.route);
+    strict.cache.parsers = Parsers::V0_3;
+    strict.cache.known_error = request.cache.strict_error();
+    strict
 }
 
 /// Whether the body has been parsed as JSON or as a form that 0.3.0 could not parse.

@@ -23,6 +23,8 @@ const STEPS_MAX: usize = 32;
 /// [`Outline::trim`] keeps an index with this many children, and one more for each [`BYTES_PER_CHILD`].
 const CHILDREN_KEPT: usize = 256;
 const BYTES_PER_CHILD: usize = 128;
+/// An index with this many children grows only once more, because each step would leave a copy.
+const CHILDREN_WIDE: usize = 1 << 16;
 
 /// What is known so far about the positions of the values in one text.
 pub(crate) struct Outline {
@@ -75,7 +77,7 @@ impl Outline {
             let children = match indexed.entry(span.start) {
                 Entry::Occupied(known) => known.into_mut(),
                 Entry::Vacant(new) => {
-                    new.insert(Children::of(text, span.start).ok_or(JsonError::NotJson)?)
+                    new.insert(Children::of(text, &span).ok_or(JsonError::NotJson)?)
                 }
             };
             let child = match &*children {
@@ -104,19 +106,27 @@ impl Outline {
 }
 
 impl Children {
-    /// Indexes the value at `start`, whose grammar has been checked.
-    fn of(text: &[u8], start: usize) -> Option<Self> {
-        let mut scanner = Scanner::starting_at(text, start);
+    /// Indexes the value at `span`, whose grammar has been checked.
+    fn of(text: &[u8], span: &Span) -> Option<Self> {
+        let mut scanner = Scanner::starting_at(text, span.start);
         match scanner.peek()? {
             b'[' => {
                 let mut ends = Vec::new();
-                scanner.children(&mut |_, item| ends.push(item.end as u32))?;
+                scanner.children(&mut |_, item| {
+                    if ends.len() == CHILDREN_WIDE {
+                        ends.reserve_exact(span.len() / "0,".len());
+                    }
+                    ends.push(item.end as u32);
+                })?;
                 Some(Self::Items(ends))
             }
             b'{' => {
                 let (hasher, mut members) = (RandomState::new(), Vec::new());
                 scanner.children(&mut |name, value| {
                     yielding::step();
+                    if members.len() == CHILDREN_WIDE {
+                        members.reserve_exact(span.len() / r#""":0,"#.len());
+                    }
                     // No pointer can spell a name that has no decoded form.
                     members.extend(name.and_then(|name| {
                         let (start, end) = (name.start as u32, value.end as u32);

@@ -73,6 +73,8 @@ pub struct Answer {
 pub struct BodyCache {
     sha256: OnceLock<[u8; 32]>,
     json: OnceLock<Result<Arc<Json>, JsonError>>,
+    /// What another reading of the same body has found, which saves the strict parser its work.
+    pub(crate) known_error: Option<JsonError>,
     fields: FieldFinder,
     /// Whether a document with flaws has been used.
     has_lenient_json: AtomicBool,
@@ -185,9 +187,16 @@ impl BodyCache {
         }
         let parse = || match self.parsers {
             Parsers::Current => Json::parse_leniently(body).map(Arc::new),
-            Parsers::V0_2 | Parsers::V0_3 => Json::parse(body).map(Arc::new),
+            Parsers::V0_2 | Parsers::V0_3 => {
+                self.known_error.map_or_else(|| Json::parse(body).map(Arc::new), Err)
+            }
         };
         self.json.get_or_init(parse).as_ref().map_err(|error| *error)
+    }
+
+    /// Why the body is no strict JSON, if it has been parsed.
+    pub(crate) fn strict_error(&self) -> Option<JsonError> {
+        self.json.get()?.as_ref().map_or_else(|error| Some(*error), |json| json.strict_error)
     }
 
     fn leniently<T>(&self, parse: impl FnOnce() -> Option<T>) -> Option<T> {
@@ -254,12 +263,9 @@ impl Request {
     /// A sentence for the client, if a plugin has tried to parse the body and that failed.
     pub fn body_error(&self) -> Option<&'static str> {
         let json = match (self.cache.has_lenient_json(), self.cache.flaw.get()) {
-            (false, _) => self.cache.json.get().and_then(|json| match json {
-                Ok(json) => json.strict_error.as_ref(),
-                Err(error) => Some(error),
-            }),
-            (true, Some(Flaw::Repeated)) => Some(&JsonError::DuplicateName),
-            (true, Some(Flaw::NotJson)) => Some(&JsonError::NotJson),
+            (false, _) => self.cache.strict_error(),
+            (true, Some(Flaw::Repeated)) => Some(JsonError::DuplicateName),
+            (true, Some(Flaw::NotJson)) => Some(JsonError::NotJson),
             (true, Some(Flaw::Unwritable | Flaw::TooDeep) | None) => None,
         };
         let is_no_form = self.cache.form.get().is_some_and(Option::is_none);

@@ -15,6 +15,9 @@ const DOCUMENT_BYTES_MAX: usize = 1 << 30;
 /// Members of all open objects in a usual document, and in one that is taken for very wide.
 const MEMBERS_USUAL: usize = 32;
 const MEMBERS_WIDE: usize = 4096;
+/// From this size on, both buffers begin with room for the worst shape. Capacity that is not used takes no
+/// memory, but each step of growth would leave a copy.
+const LARGE_BYTES_MIN: usize = 1 << 20;
 
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
@@ -70,13 +73,18 @@ pub(crate) fn is_flawless(text: &[u8]) -> bool {
 
 impl<'a, const KEEPS: bool> Writer<'a, KEEPS> {
     fn new(text: &'a [u8], is_lenient: bool) -> Self {
+        let (out, moved) = match text.len() {
+            _ if !KEEPS => (0, 0),
+            bytes @ ..LARGE_BYTES_MIN => (bytes, 0),
+            bytes => (2 * bytes, 2 * bytes),
+        };
         Self {
             text,
             is_utf_8: str::from_utf8(text).is_ok(),
             is_lenient,
             error: None,
-            out: Vec::with_capacity(2 * SLACK_BYTES + if KEEPS { text.len() } else { 0 }),
-            moved: Vec::new(),
+            out: Vec::with_capacity(out + 2 * SLACK_BYTES),
+            moved: Vec::with_capacity(moved),
             members: Vec::with_capacity(MEMBERS_USUAL),
         }
     }
@@ -199,7 +207,7 @@ impl<'a, const KEEPS: bool> Writer<'a, KEEPS> {
         };
         self.out.push(b',');
         if self.members.len() == MEMBERS_WIDE {
-            // Capacity that is not used takes no memory, but each step of growth would leave a copy.
+            // See `LARGE_BYTES_MIN`.
             self.members.reserve_exact((self.text.len() - at) / r#""":0,"#.len());
         }
         self.members.push(Member { key, start: start as u32, end: self.out.len() as u32 });
