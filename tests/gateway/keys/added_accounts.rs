@@ -1,7 +1,7 @@
 //! A plugin gets an `optional_scope` while its store has records.
 
 use oncegate_test_support::world::payment;
-use oncegate_test_support::{Gateway, Policy, Request, Upstream, World, case};
+use oncegate_test_support::{Gateway, Policy, Reply, Request, Upstream, World, case};
 
 use super::derived_by;
 
@@ -35,14 +35,17 @@ case!(on all, async fn earlier_records_are_found_and_new_ones_are_not_shared(sto
     let World { gateway, upstream, store } = World::start(store, without_accounts).await;
     let of_platform = gateway.send(call("a", None)).await;
     let of_account = gateway.send(call("b", Some("1"))).await;
+    upstream.next(Reply::status(500));
+    gateway.send(call("unknown", Some("1"))).await;
     gateway.terminate().await;
 
     let gateway = Gateway::start(&store, with_accounts(&upstream)).await;
     gateway.send(call("a", None)).await.is_replay_of(of_platform.is_fresh(201));
     gateway.send(call("b", Some("1"))).await.is_replay_of(of_account.is_fresh(201));
+    assert_eq!(gateway.send(call("unknown", Some("1"))).await.outcome(), Some("unknown"));
     each_gets_its_own_answer(&gateway, "c", &[None, Some("1"), Some("2")]).await;
     each_gets_its_own_answer(&gateway, "d", &[Some("1"), None, Some("2")]).await;
-    assert_eq!(upstream.runs(), 8);
+    assert_eq!(upstream.runs(), 9);
     gateway.reload_refused(without_accounts(&upstream), "would run again").await;
 });
 

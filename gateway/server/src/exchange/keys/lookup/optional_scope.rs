@@ -8,7 +8,6 @@
 //! [superseded](super::superseded) record. Always doing that would store each answer twice, and take the key from
 //! the request without an account.
 
-use super::outputs::{RuleOutput, Source};
 use crate::exchange::keys::identity::PluginOutput;
 use crate::exchange::request::context::Context;
 
@@ -18,16 +17,20 @@ pub(super) fn is_set(context: &Context, plugins: &[String], output: &PluginOutpu
 }
 
 /// The output that gives the common identity, if the request has an optional part.
-pub(super) fn common_output<'a>(context: &Context, own: &RuleOutput<'a>) -> Option<RuleOutput<'a>> {
-    let RuleOutput { rule, output, .. } = own;
-    let required = context.generation.optional_scope(&rule.plugins[output.plugin])?.required_parts;
-    let optional = output.tracking.scope.len().checked_sub(required).filter(|count| *count > 0)?;
-    let mut output = output.clone();
+pub(super) fn common_output(
+    context: &Context,
+    plugins: &[String],
+    own: &PluginOutput,
+) -> Option<PluginOutput> {
+    let required = context.generation.optional_scope(&plugins[own.plugin])?.required_parts;
+    let optional = own.tracking.scope.len().checked_sub(required).filter(|count| *count > 0)?;
+    let mut output = own.clone();
     output.tracking.scope.drain(..optional);
+    Some(output)
+}
+
+/// Whether a gateway without the setting may be serving.
+pub(super) fn may_be_missing_elsewhere(context: &Context) -> bool {
     let fleet = context.gateway.fleet.membership.snapshot.load();
-    let source = match fleet.differences.iter().any(|difference| difference.can_run_twice) {
-        true => Source::Superseded,
-        false => Source::WithoutOptionalScope,
-    };
-    Some(RuleOutput { rule: *rule, output, source })
+    fleet.differences.iter().any(|difference| difference.can_run_twice)
 }

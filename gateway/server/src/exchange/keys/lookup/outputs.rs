@@ -150,9 +150,15 @@ async fn by_rule<'a>(
     match output {
         Ok(output) => {
             called = &rule.plugins[..=output.plugin];
+            let common = optional_scope::common_output(context, called, &output);
             list.extend(with_alternative(output, Source::Plugins));
-            let common = optional_scope::common_output(context, &list[0]);
-            list.extend(common);
+            if let Some(common) = common {
+                let source = match optional_scope::may_be_missing_elsewhere(context) {
+                    true => Source::Superseded,
+                    false => Source::WithoutOptionalScope,
+                };
+                list.push(rule_output(common, source));
+            }
         }
         Err(failed @ NoKey::Failed(_)) => return Err(failed),
         // A plugin's refusal, as for a wrong signature, also denies access to stored answers.
