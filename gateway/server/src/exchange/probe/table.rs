@@ -247,7 +247,8 @@ impl Controls {
 #[cfg(test)]
 mod tests {
     use oncegate_core::{Claim, Fingerprint, Key, OwnerToken, UnknownReason};
-    use oncegate_policy::{Environment, Quick, quick};
+    use oncegate_policy::internal::quick;
+    use oncegate_policy::{Environment, Quick};
 
     use super::*;
 
@@ -261,7 +262,9 @@ mod tests {
 
     fn origin() -> Origin {
         let wanted = Quick { upstream: "http://127.0.0.1:9".to_owned(), ..Quick::default() };
-        let policy = quick(&wanted, &Environment::default()).expect("a policy").policy;
+        let (edition, limits) = Default::default();
+        let policy =
+            quick(&wanted, edition, &limits, &Environment::default()).expect("a policy").policy;
         let guarded = policy.routes.iter().find(|route| route.guard.is_some());
         let route = Arc::clone(guarded.expect("a guarded route"));
         let asked = KeptKey { key: Key::parse("k").expect("a key"), scope: None, host: None };
