@@ -163,6 +163,9 @@ async fn comes_back(proxy: &Program) -> Score {
 async fn comes_back_probed(proxy: &Program) -> Score {
     let mut service = Upstream::shut();
     service.always(|run| match run.method.as_str() {
+        "GET" if run.path().ends_with("/control") => {
+            Reply::status(200).json(r#"{"state":"booked"}"#)
+        }
         "GET" => Reply::status(404),
         _ => Reply::counted(run.run),
     });
@@ -172,9 +175,17 @@ async fn comes_back_probed(proxy: &Program) -> Score {
     let transfer = guard.post("/v1/transfers", "early").header("X-Account: 17").header(HOST);
     let first = transfer.send().await;
     service.open();
+    // The gateway believes a 404 only if the same probe finds a transfer that has succeeded.
+    let control = guard.post("/v1/transfers", "control").header("X-Account: 17").header(HOST);
+    let control = control.insist(1).await;
     until("the transfer to succeed", async || succeeded(&transfer.send().await).then_some(()))
         .await;
-    let transfers = service.executions().iter().filter(|run| run.method == "POST").count();
+    let transfers = service
+        .executions()
+        .iter()
+        .filter(|run| run.method == "POST" && run.bare_key() == "early")
+        .count();
     Score::of("the transfer", 1, transfers)
+        .sees(control.succeeded(), &control)
         .sees(!succeeded(&first), "a transfer succeeded without the service")
 }
