@@ -20,6 +20,7 @@ use tokio::time::Instant;
 
 use super::rejection::{FieldError, Rejection, read};
 use crate::exchange::gateway::Gateway;
+use crate::records::overload::Charge;
 use crate::telemetry::audit::Author;
 use crate::telemetry::recording::{CaptureQueue, LineWriter};
 
@@ -102,6 +103,8 @@ struct Lines {
     queue: CaptureQueue,
     /// `None` while the blocking pool uses it.
     writer: Option<LineWriter>,
+    /// For what the writer keeps.
+    charge: Option<Charge>,
     requests: u64,
     bytes: u64,
     until: Instant,
@@ -118,8 +121,9 @@ impl Lines {
         let RecordingRequest { bodies, operation, requests, bytes, seconds, .. } = request;
         let queue = gateway.recordings.begin(operation).ok_or(Rejection::Recording)?;
         let until = Instant::now() + Duration::from_secs(seconds);
-        let writer = Some(LineWriter::new(&gateway.overload, bodies));
-        let lines = Self { gateway, queue, writer, requests, bytes, until, written: 0 };
+        let writer = Some(LineWriter::new(bodies, gateway.overload.recording_bytes));
+        let charge = gateway.overload.optional_charge();
+        let lines = Self { gateway, queue, writer, charge, requests, bytes, until, written: 0 };
         let event = if bodies { "record-bodies" } else { "record" };
         lines.gateway.audit.note(event, Some(author), remote).await.map_err(Rejection::audit)?;
         Ok(lines)
@@ -137,10 +141,15 @@ impl Lines {
         let (mut writer, gateway) = (self.writer.take()?, Arc::clone(&self.gateway));
         // A large body takes milliseconds.
         let writing = async move {
-            let line = writer.line(&gateway.overload, &capture).await;
+            let content = writer.content_bytes(&capture);
+            let _room = gateway.overload.request_readers.room(|| content).await;
+            let line = writer.line(&capture);
             (writer, line)
         };
         let (writer, line) = self.gateway.blocking_pool.run(writing).await;
+        if let Some(charge) = &mut self.charge {
+            charge.set(writer.kept_bytes());
+        }
         self.writer = Some(writer);
         self.bytes = self.bytes.checked_sub(line.len() as u64)?;
         self.written += 1;

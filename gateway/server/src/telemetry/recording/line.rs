@@ -11,14 +11,11 @@ use super::Capture;
 use super::placeholders::Placeholders;
 use super::redact::Redactor;
 use crate::base::framing::is_compressed;
-use crate::records::overload::{Charge, Overload};
 
 /// Writes the lines of one recording.
 pub(crate) struct LineWriter {
     bodies: bool,
     placeholders: Placeholders,
-    /// For the placeholders.
-    charge: Option<Charge>,
 }
 
 #[derive(Serialize)]
@@ -53,29 +50,34 @@ struct RecordedAnswer {
 }
 
 impl LineWriter {
-    pub(crate) fn new(overload: &Overload, bodies: bool) -> Self {
-        Self {
-            bodies,
-            placeholders: Placeholders::new(overload.recording_bytes),
-            charge: overload.optional_charge(),
-        }
+    /// It remembers placeholders in at most `kept_bytes_max`.
+    pub(crate) fn new(bodies: bool, kept_bytes_max: usize) -> Self {
+        Self { bodies, placeholders: Placeholders::new(kept_bytes_max) }
     }
 
-    /// One request as JSON, with a newline. Large bodies wait for the memory to parse them.
-    pub(crate) async fn line(&mut self, overload: &Overload, capture: &Capture) -> Bytes {
-        let limit =
-            capture.route.guard.as_ref().map_or(0, |guard| guard.max_body.max(guard.max_answer));
-        let bodies = self.bodies.then_some(limit);
-        let content = || bodies.map_or(0, |limit| content_bytes(capture, limit));
-        let _room = overload.request_readers.room(content).await;
-        let line = self.write(capture, bodies);
-        if let Some(charge) = &mut self.charge {
-            charge.set(self.placeholders.bytes());
-        }
-        line
+    /// The memory that it keeps between lines.
+    pub(crate) fn kept_bytes(&self) -> usize {
+        self.placeholders.bytes()
     }
 
-    fn write(&mut self, capture: &Capture, bodies: Option<usize>) -> Bytes {
+    /// The most content that [`Self::line`] parses.
+    pub(crate) fn content_bytes(&self, capture: &Capture) -> usize {
+        let answers =
+            [&capture.answer, &capture.probe].into_iter().filter_map(|answer| answer.get());
+        let heads = answers.map(|answer| &answer.headers).chain([&capture.request.headers]);
+        let compressed = heads.filter(|headers| is_compressed(headers)).count();
+        self.content_limit(capture).map_or(0, |limit| capture.bytes() + limit * compressed)
+    }
+
+    /// Where decompression stops. `None` if bodies are left out.
+    fn content_limit(&self, capture: &Capture) -> Option<usize> {
+        let guard = capture.route.guard.as_ref();
+        self.bodies.then(|| guard.map_or(0, |guard| guard.max_body.max(guard.max_answer)))
+    }
+
+    /// One request as JSON, with a newline.
+    pub(crate) fn line(&mut self, capture: &Capture) -> Bytes {
+        let bodies = self.content_limit(capture);
         let Capture { generation, route, request, .. } = capture;
         let mut redactor =
             Redactor::of(generation, route, capture.key.get(), &mut self.placeholders);
@@ -108,13 +110,6 @@ impl LineWriter {
         text.push(b'\n');
         text.into()
     }
-}
-
-/// The most content that the bodies can have, if decompression stops at `limit`.
-fn content_bytes(capture: &Capture, limit: usize) -> usize {
-    let answers = [&capture.answer, &capture.probe].into_iter().filter_map(|answer| answer.get());
-    let heads = answers.map(|answer| &answer.headers).chain([&capture.request.headers]);
-    capture.bytes() + limit * heads.filter(|headers| is_compressed(headers)).count()
 }
 
 /// Redacts headers and body. `bodies` is the limit for decompression; `None` omits the body.
