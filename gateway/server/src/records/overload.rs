@@ -32,7 +32,7 @@ const ROOM_TIMEOUT: Duration = Duration::from_secs(30);
 /// six times. The limit also keeps a slow store from timing out on all of them together.
 const WRITING_BYTES: usize = 4 << 20;
 /// Operations at a time that overtake waiting answers. Each may add its own answer to those.
-const OVERTAKING_MAX: usize = 8;
+const OVERTAKING_MAX: usize = 16;
 
 /// The permit to execute one operation.
 #[derive(Debug)]
@@ -91,12 +91,11 @@ impl Overload {
     /// Waits for a slot, behind the answers that wait for memory. `None` if the queue is full or the wait
     /// times out. Also `None` while answers exceed their budget, because the answer of an execution cannot be refused.
     pub(crate) async fn acquire_slot(&self) -> Option<ExecutionSlot> {
-        let excess = self.answers.excess();
-        if excess > 0 && excess > self.parsing_bytes() {
-            return None;
-        }
         if let Some(slot) = self.slot_at_once() {
             return Some(slot);
+        }
+        if self.is_exceeded() {
+            return None;
         }
         let _place = self.waiting.try_acquire().ok()?;
         let waiting = async {
@@ -110,14 +109,19 @@ impl Overload {
     }
 
     fn slot_at_once(&self) -> Option<ExecutionSlot> {
-        let overtaking = match self.answers.has_waiter() {
+        let overtaking = match self.answers.has_waiter() || self.is_exceeded() {
             false => None,
             // Slow clients or a slow store hold the memory, perhaps until a new answer could not be stored.
-            true if self.answer_readers.taken() == 0 => return None,
+            true if !self.answer_readers.is_busy() => return None,
             true => Some(Arc::clone(&self.overtaking).try_acquire_owned().ok()?),
         };
         let running = Arc::clone(&self.running).try_acquire_owned().ok()?;
         Some(ExecutionSlot { _running: running, _overtaking: overtaking })
+    }
+
+    fn is_exceeded(&self) -> bool {
+        let excess = self.answers.excess();
+        excess > 0 && excess > self.parsing_bytes()
     }
 
     /// What readers hold of the budget. It is soon free again, so it delays large answers, but refuses no request.
@@ -387,6 +391,7 @@ pub(crate) mod tests {
         }
         assert_eq!(slots.len(), OVERTAKING_MAX);
         drop((slots, parsing));
+        tokio::time::advance(readers::PAUSE_MAX).await;
         assert!(overload.acquire_slot().await.is_none());
     }
 }

@@ -4,9 +4,12 @@
 //! wait here.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use oncegate_plugin_host::{Request, internal};
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::Instant;
 
 use super::budget::{Budget, Charge};
 
@@ -16,9 +19,21 @@ const BYTES_PER_BYTE: usize = 7;
 const UNCOUNTED_BYTES_MAX: usize = 256 << 10;
 /// A semaphore hands out at most 2^32 permits at once.
 const SHARE_BYTES_MAX: usize = 1 << 30;
+/// Readers still count as busy for this long after a body, while the next one arrives.
+pub(super) const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Memory of a share. Dropping it gives that back.
-pub(crate) type Room<'a> = (Charge, SemaphorePermit<'a>);
+pub(crate) struct Room<'a> {
+    readers: &'a Readers,
+    _charge: Charge,
+    _permit: SemaphorePermit<'a>,
+}
+
+impl Drop for Room<'_> {
+    fn drop(&mut self) {
+        *self.readers.last_ended.lock() = Some(Instant::now());
+    }
+}
 
 #[derive(Debug)]
 pub(crate) struct Readers {
@@ -26,13 +41,14 @@ pub(crate) struct Readers {
     budget: Option<Arc<Budget>>,
     share: usize,
     free: Semaphore,
+    last_ended: Mutex<Option<Instant>>,
 }
 
 impl Readers {
     /// Readers that together take at most `share` bytes of the budget.
     pub(super) fn new(budget: Option<Arc<Budget>>, share: usize) -> Self {
         let share = share.clamp(1, SHARE_BYTES_MAX);
-        Self { budget, share, free: Semaphore::new(share) }
+        Self { budget, share, free: Semaphore::new(share), last_ended: Mutex::default() }
     }
 
     /// Waits for the memory to parse this much content. Hold the result until what was built is freed.
@@ -42,6 +58,10 @@ impl Readers {
         self.budget.as_ref()?;
         let content = Some(content()).filter(|bytes| *bytes > UNCOUNTED_BYTES_MAX)?;
         self.take(content.saturating_mul(BYTES_PER_BYTE)).await
+    }
+
+    pub(super) fn is_busy(&self) -> bool {
+        self.taken() > 0 || self.last_ended.lock().is_some_and(|end| end.elapsed() < PAUSE_MAX)
     }
 
     /// How much of the share is in use.
@@ -54,7 +74,7 @@ impl Readers {
         let (mut charge, bytes) = (self.budget.as_ref()?.charge(), bytes.min(self.share));
         let permit = self.free.acquire_many(bytes as u32).await.ok()?;
         charge.set(bytes);
-        Some((charge, permit))
+        Some(Room { readers: self, _charge: charge, _permit: permit })
     }
 }
 
