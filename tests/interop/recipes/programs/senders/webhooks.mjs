@@ -1,7 +1,6 @@
 // Senders of webhooks. senders.mjs says what each member means. A sender's library signs if it can; those of
 // Shopify, Slack and Square only verify. The retries are those in docs/guide/webhooks.md.
 import { createHmac, sign, verify } from "node:crypto";
-import { pathToFileURL } from "node:url";
 import { gzipSync } from "node:zlib";
 
 import { load } from "../../../common/recipe.mjs";
@@ -46,7 +45,7 @@ export const webhooks = {
   },
 
   async github() {
-    const octokit = await import(pathToFileURL(entry));
+    const octokit = await import("@octokit/webhooks-methods");
     async function signed(event, id, hook, value) {
       const body = json(value);
       const headers = { "x-github-event": event, "x-github-delivery": id, "x-github-hook-id": hook };
