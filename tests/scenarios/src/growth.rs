@@ -73,7 +73,7 @@ pub const ROWS: &[Scenario] = &[
         what: "processor time of a reload, by guarded routes",
         usual: 400,
         may: May::Grow,
-        measure: |routes| Box::pin(policies::reload(routes)),
+        measure: |routes| Box::pin(mean(policies::reload, routes)),
     },
     Scenario {
         id: "E93",
@@ -94,7 +94,7 @@ pub const ROWS: &[Scenario] = &[
         what: "processor time of a refusal, by mistakes in the policy",
         usual: 1_000,
         may: May::Grow,
-        measure: |mistakes| Box::pin(policies::refusal(mistakes)),
+        measure: |mistakes| Box::pin(mean(policies::refusal, mistakes)),
     },
     Scenario {
         id: "E96",
@@ -205,6 +205,16 @@ impl Scenario {
         let tenfold = (self.measure)(10 * self.usual).await;
         Comparison { usual, tenfold }
     }
+}
+
+/// The mean of some runs, for a short processor time: the kernel reports it in steps of 10 ms.
+async fn mean<F: Future<Output = f64>>(measure: fn(usize) -> F, size: usize) -> f64 {
+    const RUNS: u32 = 5;
+    let mut sum = 0.0;
+    for _ in 0..RUNS {
+        sum += measure(size).await;
+    }
+    sum / f64::from(RUNS)
 }
 
 /// The CPU seconds of `oncegate check` on a policy. The shell's accounting of its children includes

@@ -50,7 +50,9 @@ pub(super) async fn start(plugins: usize) -> f64 {
     };
     let policy = (0..plugins).fold(Policy::with(&upstream), add);
     let directory = nothing_compiled.path().display().to_string();
-    let launch = Launch::new(&store, policy).env("ONCEGATE_PLUGIN_CACHE__DIRECTORY", &directory);
+    let launch = Launch::new(&store, policy)
+        .env("ONCEGATE_PLUGIN_CACHE__DIRECTORY", &directory)
+        .env("ONCEGATE_PLUGIN_CACHE__SECRET", "of the tests on this machine");
     launch.start().await.processor_time().as_secs_f64()
 }
 

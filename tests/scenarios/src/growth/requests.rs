@@ -13,7 +13,7 @@ const NOISE_BYTES: u64 = 16 << 20;
 
 /// Processor time of some requests with such a body, in seconds.
 pub(super) async fn comparing(bytes: usize) -> f64 {
-    const REQUESTS: usize = 5;
+    const REQUESTS: usize = 100;
     let upstream = Upstream::start().await;
     let store = Store::start(StoreKind::Embedded);
     let gateway = Gateway::start(&store, Policy::with(&upstream).route(json_route())).await;
