@@ -25,6 +25,8 @@ const CALLERS: usize = 100;
 const CALLER: &str = "account-7";
 /// How often a quick command runs, so that its time can be measured.
 const REPEATS: usize = 10;
+/// Each run of a command may or may not count one tick of 10 ms. A scan of the store takes seconds.
+const NOISE_SECONDS: f64 = 0.01 * REPEATS as f64;
 /// How many records one script writes. Redis answers nobody else meanwhile.
 const FILL_RECORDS: usize = 2_000;
 const POLL_EVERY: Duration = Duration::from_millis(20);
@@ -177,7 +179,7 @@ impl FullStore {
         let grown = usage::status_bytes(self.gateway.process(), "VmHWM")
             .zip(bytes)
             .map(|(now, then)| now.saturating_sub(then));
-        cost.seconds += servers() - seconds;
+        cost.seconds = (cost.seconds + servers() - seconds).max(NOISE_SECONDS);
         cost.megabytes += grown.expect("the gateway runs") as f64 / 1e6;
         cost
     }
