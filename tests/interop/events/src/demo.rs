@@ -31,12 +31,12 @@ pub async fn run() -> io::Result<()> {
         // A Ctrl-C also reaches the processes of the demo, whose end must not be taken for a failure.
         biased;
         () = told_to_end => {}
-        () = play() => {}
+        () = run_demo() => {}
     }
     Ok(())
 }
 
-async fn play() {
+async fn run_demo() {
     println!(
         "Starting PostgreSQL, Kafka, a payments service, the gateway, a relay and a consumer …"
     );

@@ -57,12 +57,17 @@ struct Processes {
 }
 
 /// Runs the test in the plain setup.
-pub async fn play(orders: usize, kills: usize, seed: u64, mistake: Option<Mistake>) -> Outcome {
-    play_on(Setup::Plain, orders, kills, seed, mistake).await
+pub async fn run_orders(
+    orders: usize,
+    kills: usize,
+    seed: u64,
+    mistake: Option<Mistake>,
+) -> Outcome {
+    run_orders_on(Setup::Plain, orders, kills, seed, mistake).await
 }
 
 /// Runs the test.
-pub async fn play_on(
+pub async fn run_orders_on(
     setup: Setup,
     orders: usize,
     kills: usize,

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use oncegate_events_tests::demo;
-use oncegate_events_tests::end_to_end::{Mistake, Setup, play, play_on};
+use oncegate_events_tests::end_to_end::{Mistake, Setup, run_orders, run_orders_on};
 
 const ORDERS: usize = 2_000;
 const KILLS: usize = 40;
@@ -49,7 +49,7 @@ async fn main() -> ExitCode {
 async fn each_setup(setups: &[Setup], orders: usize, kills: usize, seed: u64) -> bool {
     for &setup in setups {
         println!("setup {}: {}", setup.name(), setup.description());
-        let outcome = play_on(setup, orders, kills, seed, None).await;
+        let outcome = run_orders_on(setup, orders, kills, seed, None).await;
         println!("events: {outcome}");
         if !outcome.is_sound() {
             return false;
@@ -61,7 +61,8 @@ async fn each_setup(setups: &[Setup], orders: usize, kills: usize, seed: u64) ->
 async fn mistakes(seed: u64) -> bool {
     let mut caught = 0;
     for mistake in Mistake::ALL {
-        let outcome = play(ORDERS_WITH_MISTAKE, KILLS_WITH_MISTAKE, seed, Some(mistake)).await;
+        let outcome =
+            run_orders(ORDERS_WITH_MISTAKE, KILLS_WITH_MISTAKE, seed, Some(mistake)).await;
         println!("{mistake:?}: {outcome}");
         caught += usize::from(!outcome.is_sound());
     }
