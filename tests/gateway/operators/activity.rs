@@ -51,7 +51,7 @@ async fn a_route_shows_its_effective_settings_and_no_credential() {
     let route = &found["routes"][0];
     assert_eq!(route["settings"]["retention"], "2h");
     assert_eq!(route["settings"]["max_body"], "1MiB", "a default");
-    assert_eq!(route["statuses"]["unknown"], json!([[502, 502], [504, 599]]));
+    assert_eq!(route["statuses"]["unknown"], json!([[408, 408], [502, 510], [512, 599]]));
     assert_eq!(route["exceptions"][0]["setting"], "on_store_error = \"forward\"");
     assert_eq!(get(&gateway, "/routes?operation=none").await, json!({ "routes": [] }));
 }

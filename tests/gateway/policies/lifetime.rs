@@ -111,7 +111,8 @@ async fn a_start_counts_with_the_longer_retention_of_an_earlier_policy() {
     serve(&store, policy("old", "\"30d\"")).await;
     serve(&store, policy("old", "\"1d\"")).await;
     let refusal = Launch::new(&store, policy("new", "\"1d\"")).refused().await;
-    assert_eq!(days_until(time_after("until =", &refusal.log)), 60);
+    // An unknown outcome is kept for at most 90 days, and then its answer for 30.
+    assert_eq!(days_until(time_after("until =", &refusal.log)), 120);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use oncegate_test_support::gateway::Launch;
 use oncegate_test_support::redis_wire::{LEDGER, RedisWire};
+use oncegate_test_support::wait::until;
 use oncegate_test_support::world::payment;
 use oncegate_test_support::{Gateway, Policy, Store, Upstream};
 
@@ -11,9 +12,20 @@ use oncegate_test_support::{Gateway, Policy, Store, Upstream};
 const REQUESTS: usize = 500;
 
 /// Commands that do not depend on requests. `SET` checks every few seconds whether Redis accepts
-/// writes, and writes the heartbeat. `GET` reads metadata.
-pub(crate) const HOUSEKEEPING: &[&str] =
-    &["PING", "HELLO", "CLIENT", "INFO", "CONFIG", "ROLE", "TIME", "SET", "GET", LEDGER];
+/// writes, and writes the heartbeat. `GET` reads metadata. `UNSUBSCRIBE` keeps an idle subscriber connected.
+pub(crate) const HOUSEKEEPING: &[&str] = &[
+    "PING",
+    "HELLO",
+    "CLIENT",
+    "INFO",
+    "CONFIG",
+    "ROLE",
+    "TIME",
+    "SET",
+    "GET",
+    "UNSUBSCRIBE",
+    LEDGER,
+];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_first_execution_costs_two_commands_and_a_replay_one() {
@@ -24,6 +36,9 @@ async fn a_first_execution_costs_two_commands_and_a_replay_one() {
     // The first call of each script loads it into Redis.
     gateway.send(payment("\"warm\"")).await.is_fresh(201);
     gateway.send(payment("\"warm\"")).await;
+    // The gateway subscribes once, in the background, to hear of retries that join a stream.
+    until("the subscription", async || wire.commands().contains_key("SUBSCRIBE").then_some(()))
+        .await;
     store.cli(&["CONFIG", "RESETSTAT"]);
 
     let before = wire.reset();

@@ -119,7 +119,7 @@ case!(on all,
     }
 );
 
-case!(on all,
+case!(on redis because "it copies a record with commands of Redis",
     async fn a_list_of_more_than_one_page_is_resolved_through_a_pipe(store) {
         let shop = Shop::start(store, payments()).await;
         shop.lose(pay(ANA, "lost")).await;

@@ -219,7 +219,10 @@ async fn a_response_after_a_retry_of_the_proxy_releases_no_key() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_debug_log_names_the_proof_that_freed_a_key() {
     let (upstream, store) = (Upstream::start().await, Store::start(StoreKind::Embedded));
-    let launch = Launch::new(&store, Policy::payments(&upstream));
+    let launch = Launch::new(
+        &store,
+        Policy::payments_with(&upstream, "settle", "{ require_evidence = false }"),
+    );
     let gateway = launch.env("RUST_LOG", "oncegate=debug").start().await;
     for (answer, proof) in [
         (ENVOY_REFUSED, "proxy-answer"),
