@@ -117,7 +117,7 @@ fn assert_one_ran(one: &Answer, two: &Answer) {
     }
 }
 
-case!(on all,
+case!(on shared because "it needs two gateways",
     /// A key from before the reload is found after it. A key from during the overlap is found by both
     /// policies, also in a gateway that still has the old one.
     async fn fault_l3_a_retry_that_straddles_the_reload_finds_its_record(kind) {

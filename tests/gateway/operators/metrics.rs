@@ -47,7 +47,7 @@ async fn steps_are_timed_by_operation_where_the_policy_asks_for_it() {
     }
 }
 
-case!(on all,
+case!(on redis because "it writes earlier hours with commands of Redis",
     /// The size of a total does not grow with the number of hours.
     async fn the_ledger_can_be_summed_by_day_and_in_total(kind) {
         const HOURS: usize = 50;
