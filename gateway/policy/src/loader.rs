@@ -16,7 +16,7 @@ use oncegate_config::table::Keys;
 use crate::document::{FileDocument, SECTIONS};
 use crate::edition::{self, Editions};
 use crate::matcher::Matcher;
-use crate::policy_set::{PolicySet, Route, files_of};
+use crate::policy_set::{PolicySet, Route, by_operation, files_of};
 use crate::process_settings::Settings;
 use crate::resolve::Router;
 use crate::validate::{self, Definitions, settings};
@@ -171,8 +171,7 @@ fn policy_set(
     let matcher = Matcher::new(routes.iter().map(|route: &Route| &route.matcher));
     let variants = Variants::new(routes.iter().map(Route::matcher_and_variants));
     let routes: Vec<Arc<Route>> = routes.into_iter().map(Arc::new).collect();
-    let guarded = routes.iter().filter(|route| route.guard.is_some());
-    let guarded = guarded.map(|route| (route.operation.clone(), Arc::clone(route))).collect();
+    let guarded = by_operation(&routes);
     Ok(PolicySet {
         upstreams,
         auths,

@@ -76,7 +76,7 @@ impl PolicySet {
         self.router.resolve(&self.routes, host, method, sent)
     }
 
-    /// The guard of the route that has this operation today.
+    /// The guard of the route that has this operation, or else had it before its overlap.
     pub fn guard_of(&self, operation: &Operation) -> Option<&Guard> {
         self.guarded.get(operation)?.guard.as_ref()
     }
@@ -87,6 +87,19 @@ pub type MatchedRoute<'a> = Found<'a, Route>;
 
 /// The route of a request, and the spellings of its path.
 pub type ResolvedPath<'a> = Resolved<'a, Route>;
+
+/// The index of [`PolicySet::guard_of`].
+pub(crate) fn by_operation(routes: &[Arc<Route>]) -> HashMap<Operation, Arc<Route>> {
+    let mut all = HashMap::new();
+    for route in routes {
+        let Some(guard) = &route.guard else { continue };
+        all.insert(route.operation.clone(), Arc::clone(route));
+        if let Overlap::Until(old) = &guard.overlap {
+            all.entry(old.operation.clone()).or_insert_with(|| Arc::clone(route));
+        }
+    }
+    all
+}
 
 /// The files that plugins and authenticators are loaded from.
 pub(crate) fn files_of(

@@ -1,10 +1,13 @@
 //! Callers with several accounts, credentials in one of two headers, and keys of any text.
 
+use std::time::{Duration, SystemTime};
+
 use oncegate_test_support::policy::{OPERATION, PAYMENTS};
 use oncegate_test_support::world::{KEY, payment};
 use oncegate_test_support::{Policy, Request, Route, StoreKind, Upstream, World};
 
 use super::derived_by;
+use crate::common::utc;
 
 fn by_token(upstream: &Upstream, field: &str, value: &str) -> Policy {
     let route = Route::guarded(OPERATION, PAYMENTS).scope_header("X-Token").set(field, value);
@@ -67,4 +70,20 @@ async fn an_upload_that_expects_continue_is_not_refused_for_a_header_that_it_may
         let upload = payment(KEY).header("X-Other", "a").header("Expect", "100-continue");
         assert_eq!(world.send(upload).await.status, 201, "{field}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_caller_in_the_fallback_keeps_its_keys_when_the_operation_is_renamed() {
+    let policy = |upstream: &Upstream| by_token(upstream, "scope_fallback", "'X-Other'");
+    let world = World::start(StoreKind::Embedded, policy).await;
+    let request = payment(KEY).header("X-Other", "a");
+    let first = world.send(request.clone()).await;
+    let until = utc(SystemTime::now() + Duration::from_secs(3600));
+    let renamed = Route::guarded("renamed", PAYMENTS)
+        .scope_header("X-Token")
+        .set("scope_fallback", "'X-Other'")
+        .set("overlap", &format!("{{ until = {until:?}, operation = {OPERATION:?} }}"));
+    world.gateway.reload(Policy::with(&world.upstream).route(renamed)).await;
+    world.send(request).await.is_replay_of(first.is_fresh(201));
+    assert_eq!(world.upstream.runs(), 1);
 }
