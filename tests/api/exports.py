@@ -48,7 +48,8 @@ class Crate:
             self.renames.add((name, self.name_of(target)))
             item = self.item(target["id"]) or item
         self.renames.add((name, item["name"]))
-        self.items[prefix + name] = item, owner
+        # A function may have the name of a module.
+        self.items[prefix + name + ("::" if kind == "module" else "")] = item, owner
         self.add_members(item, f"{prefix}{name}::")
 
     def members(self, item):
