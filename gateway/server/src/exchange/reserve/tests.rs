@@ -177,6 +177,8 @@ async fn put_mark(gateway: &Gateway, stage: Stage) {
 async fn a_failure_of_a_marked_store_forwards_nothing() {
     let (mut loaded, plan) = (policy(), FaultPlan::default());
     loaded.policy.plugins.clear();
+    // A policy shares its routes with its index, so this one comes from a policy that is dropped.
+    loaded.policy.routes = policy().policy.routes;
     let route = Arc::get_mut(&mut loaded.policy.routes[0]).expect("not shared");
     route.guard.as_mut().expect("guarded").on_store_error = OnStoreError::Forward;
     let gateway = gateway_of(loaded, &plan).await;
