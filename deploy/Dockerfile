@@ -14,9 +14,9 @@ COPY . .
 # The cache mounts keep crates and compiled dependencies between builds; the binary has to leave.
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
-    cargo build --locked --release --package oncegate --features aws-lc \
+    cargo build --locked --profile dist --package oncegate --features aws-lc \
     && mkdir -p /out/data \
-    && cp target/release/oncegate /out/ \
+    && cp target/dist/oncegate /out/ \
     && cat LICENSE-MIT LICENSE-APACHE >/out/copyright
 
 FROM scratch

@@ -47,7 +47,7 @@ build() { # name, what deploy/release.sh calls it, processor
   [ "$2 $3" != "gateway $machine" ] || tests/setup.sh bench
   deploy/release.sh "$2" "$3"
   program[$1-$3]=$target/release/$1
-  [ "$3" = "$machine" ] || program[$1-$3]=$target/$3-unknown-linux-musl/release/$1
+  [ "$3" = "$machine" ] || program[$1-$3]=$target/$3-unknown-linux-musl/dist/$1
   check_program "${program[$1-$3]}" "$3"
 }
 for processor in "${processors[@]}"; do

@@ -3,7 +3,7 @@
 # them to `release` in the target directory: `release.sh [gateway|events] [aarch64]`.
 #
 # With `aarch64`, a machine with another processor cross-compiles the program. It cannot measure that program,
-# so it builds it once, alone and without a profile, and leaves it in aarch64-unknown-linux-musl/release.
+# so it builds it once, alone and without a profile, and leaves it in aarch64-unknown-linux-musl/dist.
 #
 # They are static. On musl a static program resolves names by itself; with glibc it would need that
 # library's files.
@@ -16,11 +16,11 @@ cd "$(dirname "$0")/.."
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 processor=${2:-$(uname -m)}
 musl=$processor-unknown-linux-musl
-for_release=(--release --locked --target "$musl")
+for_release=(--profile dist --locked --target "$musl")
 
 publish() { # target directory, programs…
   local program
-  for program in "${@:2}"; do install -D "$1/$musl/release/$program" "$target/release/$program"; done
+  for program in "${@:2}"; do install -D "$1/$musl/dist/$program" "$target/release/$program"; done
 }
 
 events() {

@@ -4,7 +4,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 [ -n "${1:-}" ] || deploy/release.sh gateway aarch64
-program=$(realpath -e "${1:-${CARGO_TARGET_DIR:-target}/aarch64-unknown-linux-musl/release/oncegate}")
+program=$(realpath -e "${1:-${CARGO_TARGET_DIR:-target}/aarch64-unknown-linux-musl/dist/oncegate}")
 
 # The Cortex-A53 has ARMv8.0, the oldest version. A newer instruction would end the program.
 emulated=("$PWD/target/tools/bin/qemu-aarch64" -cpu cortex-a53 "$program")

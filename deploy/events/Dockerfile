@@ -16,8 +16,8 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
     musl="$(uname -m)-unknown-linux-musl" \
     && rustup target add "$musl" \
-    && CC=musl-gcc HOST_CC=cc cargo build --locked --release --target "$musl" --package oncegate-events \
-    && install -D "target/$musl/release/oncegate-events" /out/oncegate-events \
+    && CC=musl-gcc HOST_CC=cc cargo build --locked --profile dist --target "$musl" --package oncegate-events \
+    && install -D "target/$musl/dist/oncegate-events" /out/oncegate-events \
     && cat LICENSE-MIT LICENSE-APACHE >/out/copyright \
     && deploy/packages/notices.py oncegate-events >>/out/copyright
 
