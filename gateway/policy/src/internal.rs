@@ -7,7 +7,7 @@ pub use crate::content_key::derives_from_content;
 pub use crate::coverage::{Coverage, GuardedWrites, Handling, RouteOutline, parse_match};
 pub use crate::guard::{Guard, record_lifetime};
 use crate::json::JsonPointer;
-pub use crate::key_rule::{FingerprintRule, KeyRule, OldKeys, Overlap};
+pub use crate::key_rule::{FingerprintRule, KeyRule, OldKeys, Overlap, ScopeSource};
 pub use crate::loader::{LoadedConfig, load, load_policy_set};
 pub use crate::optional_scope::OptionalScope;
 pub use crate::plugin::PluginCode;

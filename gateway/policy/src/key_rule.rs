@@ -39,30 +39,31 @@ pub enum ScopeSource {
         of: String,
     },
     /// The value of this header (in lower case). Without the header the request is refused.
-    ///
-    /// A scope with a cookie is written `HEADER;COOKIE`, where the header may be empty. That is no valid
-    /// header name. Read the names with [`ScopeSource::header`] and [`ScopeSource::cookie`].
     Header(String),
+    /// The value of a cookie, and that of a header if one is named. A request needs only one of them.
+    Cookie {
+        /// The name of the header, in lower case.
+        header: Option<String>,
+        /// The name of the cookie.
+        cookie: String,
+    },
     /// All clients of the route share one set of keys.
     Shared,
 }
 
 impl ScopeSource {
-    /// The scope by a cookie, and by a header if one is named.
-    pub fn with_cookie(header: Option<&str>, cookie: &str) -> Self {
-        Self::Header(format!("{};{cookie}", header.unwrap_or_default()))
-    }
-
     /// The name of the header, in lower case, if the scope uses one.
     pub fn header(&self) -> Option<&str> {
-        let Self::Header(names) = self else { return None };
-        names.split(';').next().filter(|header| !header.is_empty())
+        match self {
+            Self::Header(name) => Some(name),
+            Self::Cookie { header, .. } => header.as_deref(),
+            Self::Principal { .. } | Self::Shared => None,
+        }
     }
 
     /// The name of the cookie, if the scope uses one.
     pub fn cookie(&self) -> Option<&str> {
-        let Self::Header(names) = self else { return None };
-        names.split_once(';').map(|(_, cookie)| cookie)
+        if let Self::Cookie { cookie, .. } = self { Some(cookie) } else { None }
     }
 
     /// Whether the scope's value is a caller's credential, which probes and recordings must not have.
@@ -74,7 +75,7 @@ impl ScopeSource {
     pub fn auth(&self) -> Option<&str> {
         match self {
             Self::Principal { auth, .. } => Some(auth),
-            Self::Header(_) | Self::Shared => None,
+            Self::Header(_) | Self::Cookie { .. } | Self::Shared => None,
         }
     }
 }

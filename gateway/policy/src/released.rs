@@ -25,4 +25,5 @@ mod key_rule;
 pub mod load;
 pub mod policy;
 pub(crate) mod routes;
+mod scope;
 pub(crate) mod settings;

@@ -1,7 +1,7 @@
 //! The two levels of the promise, as `check` and `explain` print them.
 
-use oncegate_policy::internal::{PolicySet, Route, derives_from_content};
-use oncegate_policy::{Exception, Mode, ScopeSource, Segment};
+use oncegate_policy::internal::{PolicySet, Route, ScopeSource, derives_from_content};
+use oncegate_policy::{Exception, Mode, Segment};
 
 const AT_MOST_ONCE: &str = "at most once";
 const EXACTLY_ONCE: &str = "exactly once";
@@ -41,7 +41,7 @@ pub(super) fn conditions(policy: &PolicySet, route: &Route) -> Vec<&'static str>
     };
     let all = [
         (
-            matches!(guard.scope, ScopeSource::Header(_)) && guard.scope.is_credential(),
+            guard.scope.is_credential(),
             "a retry has the same credential: with a refreshed token or cookie it runs again, unless the route has `scope.auth`",
         ),
         (

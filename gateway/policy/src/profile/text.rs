@@ -120,8 +120,8 @@ enums! {
     Mode { "Enforce": Enforce, "Shadow": Shadow }
     OnUnknown { "Hold": Hold, "Retry": Retry }
     ScopeSource {
-        "Principal": Principal { "auth": auth, "of": of }, "Header": Header(names),
-        "Shared": Shared,
+        "Principal": Principal { "auth": auth, "of": of }, "Header": Header(name),
+        "Cookie": Cookie { "header": header, "cookie": cookie }, "Shared": Shared,
     }
     AmbiguousPaths { "Check": Check, "Allow": Allow, "Refuse": Refuse }
     StatusPattern { "Code": Code(status), "Class": Class(digit) }

@@ -8,7 +8,7 @@ use oncegate_core::OnUnknown;
 use super::key_rule::{FingerprintRule, Overlap};
 use crate::guard::{Guard as OwnGuard, InFlight, MissingKey, Mode, OnPluginError, OnStoreError};
 use crate::headers::ReplayDrop;
-use crate::key_rule::ScopeSource;
+use super::scope::ScopeSource;
 use crate::probe::Probe;
 use crate::settle::SettleTable;
 use crate::stream::StreamSettings;
@@ -93,7 +93,7 @@ pub struct Guard {
 
 common_fields! {
     guard:
-    plugins, missing_key, lists_methods, scope, missing_scope, only_forms, matches_variants,
+    plugins, missing_key, lists_methods, missing_scope, only_forms, matches_variants,
     retention, retention_max, client_retries_for, keep_unknown, keep_key, refuse_for,
     expired_status, lease, answer_within, in_flight, in_flight_is_set, in_flight_status, settle,
     on_unknown, probe, on_store_error, on_plugin_error, forward_as, forward_always, forward_fence,
@@ -117,12 +117,14 @@ impl Guard {
 
     pub(super) fn of(own: &OwnGuard) -> Option<Self> {
         let fingerprint = FingerprintRule::of(&own.fingerprint)?;
-        Some(guard!(own => Self { fingerprint, overlap: Overlap::of(&own.overlap)? }))
+        let scope = ScopeSource::of(&own.scope);
+        Some(guard!(own => Self { scope, fingerprint, overlap: Overlap::of(&own.overlap)? }))
     }
 
     /// `loaded` has the settings for which this type has no field.
     pub(super) fn to_own(&self, loaded: Option<&OwnGuard>) -> OwnGuard {
         guard!(self => OwnGuard {
+            scope: (&self.scope).into(),
             fingerprint: self.fingerprint.to_own(),
             overlap: self.overlap.to_own(),
             scope_fallback: loaded.and_then(|guard| guard.scope_fallback.clone()),

@@ -6,7 +6,8 @@ use oncegate_core::Operation;
 
 use crate::comparison::BodyComparison;
 use crate::json::JsonPointer;
-use crate::key_rule::{self as own, OldKeys as OwnOldKeys, ScopeSource};
+use crate::key_rule::{self as own, OldKeys as OwnOldKeys};
+use super::scope::ScopeSource;
 
 /// The settings that determine the identity and fingerprint of a request. Two routes with equal
 /// rules and equal plugins find each other's records.
@@ -94,7 +95,7 @@ impl OldKeys {
 
 common_fields! {
     old_keys:
-    until, operation, plugins, scope
+    until, operation, plugins
 }
 
 impl FingerprintRule {
@@ -125,7 +126,8 @@ impl Overlap {
             own::Overlap::Forget => Self::Forget,
             own::Overlap::Until(old) => {
                 let fingerprint = FingerprintRule::of(&old.fingerprint)?;
-                Self::Until(Box::new(old_keys!(old => OldKeys { fingerprint })))
+                let scope = ScopeSource::of(&old.scope);
+                Self::Until(Box::new(old_keys!(old => OldKeys { scope, fingerprint })))
             }
         })
     }
@@ -136,7 +138,8 @@ impl Overlap {
             Self::Forget => own::Overlap::Forget,
             Self::Until(old) => {
                 let fingerprint = old.fingerprint.to_own();
-                own::Overlap::Until(Box::new(old_keys!(old => OwnOldKeys { fingerprint })))
+                let scope = (&old.scope).into();
+                own::Overlap::Until(Box::new(old_keys!(old => OwnOldKeys { scope, fingerprint })))
             }
         }
     }

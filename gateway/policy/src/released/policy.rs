@@ -6,6 +6,7 @@ pub use super::routes::{MatchedRoute, PolicySet, Route};
 pub use crate::deprecated::{Counts, Matched};
 pub use crate::guard::{InFlight, MissingKey, Mode, OnPluginError, OnStoreError};
 pub use crate::json::JsonPointer;
-pub use crate::key_rule::{OldRuleUse, ScopeSource};
+pub use crate::key_rule::OldRuleUse;
+pub use super::scope::ScopeSource;
 pub use crate::method::SAFE_METHODS;
 pub use crate::plugin::{BUILTINS, Component, FormerComponent, FormerVersion, PluginSpec};

@@ -186,15 +186,15 @@ fn check_placeholders(
             place,
             "must not contain {scope} where the scope is `authorization`: credentials of callers are not stored",
         ),
-        ScopeSource::Header(_) if by_scope && guard.scope.is_credential() => report.problem(
+        ScopeSource::Cookie { .. } if by_scope => report.problem(
             place,
             "must not contain {scope} where the scope is a cookie: credentials of callers are not stored",
         ),
-        ScopeSource::Header(_) | ScopeSource::Principal { .. } if !by_scope => report.warn(
+        ScopeSource::Header(_) | ScopeSource::Cookie { .. } | ScopeSource::Principal { .. } if !by_scope => report.warn(
             place,
             "does not contain {scope}: two callers may use the same key, and the upstream could answer for the other one",
         ),
-        ScopeSource::Header(_) | ScopeSource::Principal { .. } | ScopeSource::Shared => {}
+        ScopeSource::Header(_) | ScopeSource::Cookie { .. } | ScopeSource::Principal { .. } | ScopeSource::Shared => {}
     }
 }
 

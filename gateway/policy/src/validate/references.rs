@@ -63,7 +63,7 @@ impl References {
             ScopeField::Shared => ScopeSource::Shared,
             ScopeField::Header(name) => ScopeSource::Header(name),
             ScopeField::Cookie { header, cookie } => {
-                ScopeSource::with_cookie(header.as_deref(), &cookie)
+                ScopeSource::Cookie { header, cookie }
             }
             ScopeField::Auth(name) => {
                 let name = At { value: name, place: place.clone() };

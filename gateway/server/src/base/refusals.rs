@@ -9,8 +9,8 @@ use std::time::Duration;
 use http::HeaderMap;
 use oncegate_core::UnknownReason;
 use oncegate_http::upstream::Unreachable;
-use oncegate_policy::internal::{Guard, Route, Settings};
-use oncegate_policy::{MissingKey, OnPluginError, OnStoreError, ScopeSource};
+use oncegate_policy::internal::{Guard, Route, ScopeSource, Settings};
+use oncegate_policy::{MissingKey, OnPluginError, OnStoreError};
 
 use super::problem::Problem;
 
@@ -53,7 +53,7 @@ fn problems(route: &Route, guard: &Guard, settings: &Settings) -> Vec<Problem> {
     let retry_after = Duration::from_secs(1);
     let authenticates = guard.scope.auth().is_some();
     let needs_scope =
-        matches!(guard.scope, ScopeSource::Header(_)) && !guard.forwards_without_scope();
+        matches!(guard.scope, ScopeSource::Header(_) | ScopeSource::Cookie { .. }) && !guard.forwards_without_scope();
     let limits_keys = settings.overload.new_keys_per_second > 0 || settings.overload.live_keys > 0;
     let is_repeatable = route.contract.as_ref().is_some_and(|contract| contract.repeatability);
     [

@@ -1,6 +1,6 @@
 //! Step 3: find the request's key, scope and fingerprint.
 
-use oncegate_policy::ScopeSource;
+use oncegate_policy::internal::ScopeSource;
 
 use super::execution::stage::{Buffered, Exit, Keyed};
 use super::keys::identity::NoKey;
@@ -49,7 +49,7 @@ fn detect_key_misuse(context: &Context, plan: &Plan) {
     }
     // No list of schemes knows every credential that changes, so the retry itself is observed.
     let but_scope = (operation, plan.key.expose(), planned.fingerprint);
-    if matches!(context.guard().scope, ScopeSource::Header(_))
+    if matches!(context.guard().scope, ScopeSource::Header(_) | ScopeSource::Cookie { .. })
         && detector.is_repeat_with_new_scope(but_scope, &planned.identity)
     {
         context.telemetry.key_misused(KeyMisuse::NewScope);

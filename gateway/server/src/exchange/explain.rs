@@ -10,7 +10,7 @@ use oncegate_core::{Fingerprint, Identity, Key};
 use oncegate_plugin_host::{
     self as plugin_host, Decision, DeriveError, KeySource, Part, Resolved, Tracking,
 };
-use oncegate_policy::ScopeSource;
+use oncegate_policy::internal::ScopeSource;
 use oncegate_policy::internal::{BodyComparison, Guard, Route};
 
 use super::body::view_of;
@@ -280,7 +280,7 @@ fn track(
             let principal = view.principal.as_deref().unwrap_or_default();
             format!("{}: {principal}", epoch::describe_scope(&guard.scope))
         }
-        ScopeSource::Header(_) => epoch::describe_scope(&guard.scope),
+        ScopeSource::Header(_) | ScopeSource::Cookie { .. } => epoch::describe_scope(&guard.scope),
     };
     let source = source_of(tracking, view);
     KeyResult::Tracked(Box::new(TrackedRequest {

@@ -6,7 +6,7 @@ use oncegate_policy::{Route, ScopeSource};
 
 use super::generation::Generation;
 use crate::rules::epoch as own;
-pub use crate::rules::epoch::{Difference, Epoch, Review, RouteEpoch, describe_scope};
+pub use crate::rules::epoch::{Difference, Epoch, Review, RouteEpoch};
 
 /// Compares two generations, route by route.
 pub fn review(before: &Generation, after: &Generation, now: SystemTime) -> Review {
@@ -31,6 +31,11 @@ pub fn ended_overlaps(generation: &Generation, now: SystemTime) -> Vec<String> {
 /// Compares `after` with routes of which only the epochs are known, such as those of a running gateway.
 pub fn differences(before: &[RouteEpoch], after: &Generation) -> Vec<Difference> {
     own::differences(before, &after.own)
+}
+
+/// Describes a scope for people.
+pub fn describe_scope(scope: &ScopeSource) -> String {
+    own::describe_scope(&scope.into())
 }
 
 /// The former name of [`describe_scope`].

@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use oncegate_core::hex;
-use oncegate_policy::ScopeSource;
+use oncegate_policy::internal::ScopeSource;
 use oncegate_policy::internal::{FingerprintRule, Guard, KeyRule, OldKeys, Overlap, Route};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -242,7 +242,7 @@ pub fn describe_scope(scope: &ScopeSource) -> String {
     match scope {
         ScopeSource::Shared => "shared".to_owned(),
         ScopeSource::Principal { of, .. } => format!("principal ({of})"),
-        ScopeSource::Header(_) => {
+        ScopeSource::Header(_) | ScopeSource::Cookie { .. } => {
             let header = scope.header().map(|name| format!("header {name}"));
             let cookie = scope.cookie().map(|name| format!("cookie {name}"));
             header.into_iter().chain(cookie).collect::<Vec<_>>().join(" and ")

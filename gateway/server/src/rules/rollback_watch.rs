@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use http::uri::Authority;
 use oncegate_plugin_host::{Decision, FailedCall, Health, Request};
-use oncegate_policy::ScopeSource;
+use oncegate_policy::internal::ScopeSource;
 use oncegate_policy::internal::{Guard, MatchedRoute};
 use tokio::time::Instant;
 
@@ -179,7 +179,7 @@ fn scope(guard: Option<&Guard>, request: &Request) -> Option<Vec<Vec<u8>>> {
         ScopeSource::Principal { .. } => {
             request.principal.iter().map(|name| Some(name.clone().into_bytes())).collect()
         }
-        scope @ ScopeSource::Header(_) => {
+        scope @ (ScopeSource::Header(_) | ScopeSource::Cookie { .. }) => {
             let headers = &request.headers;
             let lines = scope.header().into_iter().flat_map(|name| headers.get_all(name));
             let cookies = scope

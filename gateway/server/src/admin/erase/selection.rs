@@ -4,8 +4,8 @@ use std::collections::{BTreeSet, HashSet};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use oncegate_core::{Identity, OwnerToken, Record, State};
-use oncegate_policy::internal::{KeyRule, Overlap, PolicySet, Route};
-use oncegate_policy::{Component, PluginSpec, ScopeSource};
+use oncegate_policy::internal::{KeyRule, Overlap, PolicySet, Route, ScopeSource};
+use oncegate_policy::{Component, PluginSpec};
 use serde::Deserialize;
 use serde_json::Value;
 

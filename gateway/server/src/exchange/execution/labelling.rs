@@ -1,7 +1,8 @@
 //! Makes the label of an execution. See [`crate::records::label`].
 
 use http::HeaderValue;
-use oncegate_policy::{Mode, ScopeSource};
+use oncegate_policy::internal::ScopeSource;
+use oncegate_policy::Mode;
 
 use super::stage::Keyed;
 use crate::base::headers::sole_value;
@@ -53,6 +54,6 @@ pub(crate) fn scope_of(keyed: &Keyed) -> Option<HeaderValue> {
             let principal = keyed.buffered.view.principal.as_deref();
             principal.and_then(|principal| HeaderValue::from_str(principal).ok())
         }
-        ScopeSource::Shared => None,
+        ScopeSource::Cookie { .. } | ScopeSource::Shared => None,
     }
 }

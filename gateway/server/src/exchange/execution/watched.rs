@@ -14,7 +14,8 @@ use http_body_util::BodyExt;
 use hyper::body::Body as HttpBody;
 use oncegate_http::upstream::CallError;
 use oncegate_policy::policy::SAFE_METHODS;
-use oncegate_policy::{Meaning, OTHER_SAFE_METHODS, ScopeSource, SettleTable};
+use oncegate_policy::internal::ScopeSource;
+use oncegate_policy::{Meaning, OTHER_SAFE_METHODS, SettleTable};
 use parking_lot::Mutex;
 
 use crate::base::headers;

@@ -8,10 +8,8 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri, header};
 use oncegate_core::{Fence, Resolution};
 use oncegate_http::upstream::CallError;
 use oncegate_plugin_host::{self as plugin_host, Plugin};
-use oncegate_policy::{
-    Piece, Probe, ProbeAnswer, ProbeHeader, ProbeRule, ProbeRules, ProbeSource, ProbeValue,
-    ScopeSource, Template, is_probe_failure,
-};
+use oncegate_policy::internal::ScopeSource;
+use oncegate_policy::{Piece, Probe, ProbeAnswer, ProbeHeader, ProbeRule, ProbeRules, ProbeSource, ProbeValue, Template, is_probe_failure};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::time::{Instant, sleep_until};
 
@@ -151,7 +149,7 @@ impl ProbeQuery {
         let is_shared = match &self.context.guard().scope {
             ScopeSource::Principal { .. } => true,
             scope @ ScopeSource::Header(_) => !scope.is_credential(),
-            ScopeSource::Shared => false,
+            ScopeSource::Cookie { .. } | ScopeSource::Shared => false,
         };
         let scope = match is_shared {
             true => {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use http::HeaderName;
 use oncegate_core::Operation;
 use oncegate_plugin_host as plugin_host;
-use oncegate_policy::ScopeSource;
+use oncegate_policy::internal::ScopeSource;
 use oncegate_policy::internal::{Guard, KeyRule, Route};
 
 use super::protocol::{Protocol, ProtocolPlugin};
@@ -160,7 +160,7 @@ impl Context {
     /// Adds `WWW-Authenticate` to a 401 that lacks it.
     pub(crate) fn with_challenge(&self, mut reply: Reply) -> Reply {
         challenge::complete(&mut reply.response, || match &self.guard().scope {
-            scope @ ScopeSource::Header(_) => {
+            scope @ (ScopeSource::Header(_) | ScopeSource::Cookie { .. }) => {
                 challenge::by_header(scope.header().unwrap_or("cookie"))
             }
             ScopeSource::Principal { auth, .. } => match self.generation.auth(auth) {

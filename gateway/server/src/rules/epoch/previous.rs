@@ -3,9 +3,9 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::{Duration, SystemTime};
 
-use oncegate_policy::internal::{FingerprintRule, Guard, PolicySet, Route, record_lifetime};
+use oncegate_policy::internal::{FingerprintRule, Guard, PolicySet, Route, ScopeSource, record_lifetime};
 use oncegate_policy::matcher::Matcher;
-use oncegate_policy::{RouteIndex, RouteMatch, ScopeSource};
+use oncegate_policy::{RouteIndex, RouteMatch};
 use serde::{Deserialize, Serialize};
 
 use super::{Epoch, of_overlap, of_route};
@@ -143,7 +143,7 @@ fn scope_toml(scope: &ScopeSource) -> String {
     match scope {
         ScopeSource::Shared => "\"shared\"".to_owned(),
         ScopeSource::Principal { auth, .. } => format!("{{ auth = \"{auth}\" }}"),
-        ScopeSource::Header(_) => {
+        ScopeSource::Header(_) | ScopeSource::Cookie { .. } => {
             let header = scope.header().map(|name| format!("header = \"{name}\""));
             let cookie = scope.cookie().map(|name| format!("cookie = \"{name}\""));
             format!("{{ {} }}", header.into_iter().chain(cookie).collect::<Vec<_>>().join(", "))

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use http::header::CONTENT_ENCODING;
 use http::{HeaderMap, HeaderName};
 use oncegate_plugin_host::{Answer, decompress};
-use oncegate_policy::ScopeSource;
+use oncegate_policy::internal::ScopeSource;
 use serde::Serialize;
 
 use super::Capture;
@@ -142,6 +142,6 @@ fn scope(redactor: &mut Redactor<'_>, capture: &Capture) -> Option<String> {
         ScopeSource::Principal { .. } => {
             capture.request.principal.as_ref().map(|who| redactor.principal(who))
         }
-        ScopeSource::Header(_) | ScopeSource::Shared => None,
+        ScopeSource::Header(_) | ScopeSource::Cookie { .. } | ScopeSource::Shared => None,
     }
 }

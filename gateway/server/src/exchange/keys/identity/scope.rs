@@ -6,7 +6,7 @@ use http::HeaderMap;
 use oncegate_core::Framer;
 use oncegate_http::headers::joined_cookies;
 use oncegate_plugin_host as plugin_host;
-use oncegate_policy::ScopeSource;
+use oncegate_policy::internal::ScopeSource;
 
 use super::compat::Compat;
 use super::credential::{self, Credential, ScopeBasis};
@@ -45,12 +45,12 @@ pub(crate) fn scope_of(
             let principal = view.principal.as_deref().ok_or("principal")?;
             framer.part(of, Some(principal.as_bytes()));
         }
-        ScopeSource::Header(_) if lacks_scope(source, &view.headers) => {
+        ScopeSource::Cookie { .. } if lacks_scope(source, &view.headers) => {
             return Err(describe_missing(source));
         }
         // Only the cookie is there.
-        ScopeSource::Header(_) if present_header(source, &view.headers).is_none() => {}
-        ScopeSource::Header(_) => {
+        ScopeSource::Cookie { .. } if present_header(source, &view.headers).is_none() => {}
+        ScopeSource::Header(_) | ScopeSource::Cookie { .. } => {
             let name = source.header().unwrap_or_default();
             // HTTP/2 may send each cookie in its own header. Join them to get the same scope.
             let cookies = match release.joins_cookies() && name == "cookie" {

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use oncegate_core::{Identity, Key};
 use oncegate_plugin_host::{self as plugin_host, KeySource, Tracking};
-use oncegate_policy::ScopeSource;
+use oncegate_policy::internal::ScopeSource;
 use oncegate_policy::internal::{KeyRule, Route};
 
 use super::candidates::identities;
@@ -84,51 +84,43 @@ fn views_with_scope(
     rule: KeyRule<'_>,
     scope: Option<&str>,
 ) -> Result<Vec<plugin_host::Request>, String> {
-    let source = rule.scope;
-    let Some(cookie) = source.cookie() else {
-        let guard = settings.policy.guard_of(rule.operation);
-        let fallback = guard.and_then(|guard| guard.scope_fallback.as_ref());
-        let sources = [source].into_iter().chain(fallback.filter(|_| source.header().is_some()));
-        return sources.map(|source| view_with_scope(source, scope)).collect();
-    };
-    let Some(value) = scope else {
-        let header = source.header().map(|name| format!("{name} header or the "));
-        let header = header.unwrap_or_default();
-        return Err(format!("be the value of the {header}{cookie} cookie that came with the key"));
-    };
-    let as_header = source.header().map(|name| (name, value.to_owned()));
-    let lines = as_header.into_iter().chain([("cookie", format!("{cookie}={value}"))]);
-    lines
-        .map(|(name, line)| view_with_scope(&ScopeSource::Header(name.to_owned()), Some(&line)))
-        .collect()
-}
-
-/// A request that has nothing but the scope, which has no cookie.
-fn view_with_scope(
-    source: &ScopeSource,
-    scope: Option<&str>,
-) -> Result<plugin_host::Request, String> {
-    let mut view = plugin_host::Request::default();
-    match (source, scope) {
-        (ScopeSource::Shared, None) => {}
+    let guard = settings.policy.guard_of(rule.operation);
+    let fallback = guard.and_then(|guard| guard.scope_fallback.as_ref()?.header());
+    match (rule.scope, scope) {
+        (ScopeSource::Shared, None) => Ok(vec![plugin_host::Request::default()]),
         (ScopeSource::Shared, Some(_)) => {
-            return Err("be left out: all callers of this operation share one scope".to_owned());
+            Err("be left out: all callers of this operation share one scope".to_owned())
         }
-        (ScopeSource::Principal { of, .. }, None) => {
-            return Err(format!("be the {of} that came with the key"));
+        (ScopeSource::Principal { of, .. }, None) => Err(format!("be the {of} that came with the key")),
+        (ScopeSource::Principal { .. }, Some(name)) => {
+            Ok(vec![plugin_host::Request { principal: Some(name.to_owned()), ..Default::default() }])
         }
-        (ScopeSource::Principal { .. }, Some(name)) => view.principal = Some(name.to_owned()),
         (ScopeSource::Header(name), None) => {
-            return Err(format!("be the value of the {name} header that came with the key"));
+            Err(format!("be the value of the {name} header that came with the key"))
         }
         (ScopeSource::Header(name), Some(value)) => {
-            let (Ok(name), Ok(value)) =
-                (name.parse::<http::HeaderName>(), http::HeaderValue::from_str(value))
-            else {
-                return Err("be the value of a header".to_owned());
-            };
-            view.headers.insert(name, value);
+            let names = [name.as_str()].into_iter().chain(fallback);
+            names.map(|name| view_with_header(name, value)).collect()
+        }
+        (ScopeSource::Cookie { header, cookie }, None) => {
+            let header = header.as_ref().map(|name| format!("{name} header or the "));
+            let header = header.unwrap_or_default();
+            Err(format!("be the value of the {header}{cookie} cookie that came with the key"))
+        }
+        (ScopeSource::Cookie { header, cookie }, Some(value)) => {
+            let as_header = header.iter().map(|name| view_with_header(name, value));
+            as_header.chain([view_with_header("cookie", &format!("{cookie}={value}"))]).collect()
         }
     }
+}
+
+/// A request that has nothing but this header.
+fn view_with_header(name: &str, value: &str) -> Result<plugin_host::Request, String> {
+    let (Ok(name), Ok(value)) = (name.parse::<http::HeaderName>(), http::HeaderValue::from_str(value))
+    else {
+        return Err("be the value of a header".to_owned());
+    };
+    let mut view = plugin_host::Request::default();
+    view.headers.insert(name, value);
     Ok(view)
 }

@@ -10,8 +10,8 @@ use oncegate_core::{
     Answer, Claim, Ending, Finish, Framer, OnUnknown, OwnerToken, Phases, Reserve, ReserveVerdict,
 };
 use oncegate_plugin_host::{Decision, Host, KeySource, Limits, Part};
-use oncegate_policy::internal::BodyComparison;
-use oncegate_policy::{Environment, ScopeSource, Source};
+use oncegate_policy::internal::{BodyComparison, ScopeSource};
+use oncegate_policy::{Environment, Source};
 use oncegate_store::{Clock, MemoryStore, Store};
 use proptest::prelude::*;
 use proptest::sample::select;
