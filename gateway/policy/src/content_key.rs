@@ -15,7 +15,7 @@ const ID_RETENTION_MIN: Duration = Duration::from_secs(24 * 60 * 60);
 pub fn derives_from_content(policy: &PolicySet, plugin: &str, retention: Duration) -> bool {
     let builtin = policy.plugins.get(plugin).and_then(|spec| match &spec.component {
         Component::Builtin(name) => Some(name.as_str()),
-        Component::File(_) => None,
+        Component::File(_) | Component::Download(_) => None,
     });
     match builtin {
         Some("fingerprint" | "graphql" | "json-rpc" | "mcp") => true,

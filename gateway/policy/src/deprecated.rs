@@ -9,10 +9,9 @@ use ipnet::IpNet;
 use oncegate_config::error::Problems;
 
 use crate::matcher::RouteMatch;
-use crate::plugin::PluginCode;
 use crate::released::{functions, routes};
 use crate::{
-    address, auth, key_rule, plugin, probe, problem_form, route_index, settings, upstream,
+    address, auth, key_rule, probe, problem_form, route_index, settings, upstream,
 };
 
 #[deprecated(since = "0.3.0", note = "renamed to `AuthMethod`")]
@@ -52,13 +51,6 @@ pub fn requests(path: &Path) -> Result<routes::PolicySet, Problems> {
 #[deprecated(since = "0.3.0", note = "renamed to `is_probe_failure`")]
 pub fn question_failed(status: u16) -> bool {
     probe::is_probe_failure(status)
-}
-
-impl plugin::Component {
-    #[deprecated(since = "0.4.0", note = "only the gateway downloads plugins")]
-    pub fn address(&self) -> Option<&str> {
-        if let PluginCode::Download(address) = PluginCode::of(self) { Some(address) } else { None }
-    }
 }
 
 impl upstream::Endpoint {

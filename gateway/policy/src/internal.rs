@@ -10,7 +10,7 @@ use crate::json::JsonPointer;
 pub use crate::key_rule::{FingerprintRule, KeyRule, OldKeys, Overlap, ScopeSource};
 pub use crate::loader::{LoadedConfig, load, load_policy_set};
 pub use crate::optional_scope::OptionalScope;
-pub use crate::plugin::PluginCode;
+pub use crate::plugin::{Component, PluginSpec};
 pub use crate::policy_set::{MatchedRoute, PolicySet, ResolvedPath, Route};
 pub use crate::process_settings::Settings;
 pub use crate::profile::{ProfileFields, ProfileText, Profiled};
@@ -24,6 +24,7 @@ pub use crate::store_settings::{StoreSettings, postgres_database};
 pub use crate::store_url::{PostgresAddress, StoreAddress, is_embedded_store, is_postgres};
 pub use crate::upstream_options::UpstreamOptions;
 pub use crate::url::split_url;
+pub use crate::validate::webhooks::reads_webhook_ids;
 
 /// The further settings of the policy's upstream with this name.
 pub fn upstream_options(policy: &PolicySet, name: &str) -> UpstreamOptions {

@@ -115,7 +115,7 @@ pub use settings::{AccessLogFormat, PluginCache, ProblemSettings, Sealing, Setti
 pub use settle::{Delivery, Evidence, Meaning, RELEASED_BY_DEFAULT, SettleTable, StatusPattern};
 pub use stream::{ClientStreams, OnDisconnect, StreamSettings, StreamedAnswers};
 pub use upstream::{Balance, CaFile, Endpoint, HealthCheck, Protocol, Upstream, UpstreamTls};
-pub use validate::webhooks::reads_webhook_ids;
+pub use released::plugin::reads_webhook_ids;
 pub use verify::{SignatureScheme, Verify};
 pub use watch::Watcher;
 

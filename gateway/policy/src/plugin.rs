@@ -1,6 +1,6 @@
 //! The validated settings of a plugin. This crate does not compile plugins.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use oncegate_config::form::Form;
 use oncegate_config::reader::{Node, Read};
@@ -34,39 +34,17 @@ pub struct PluginSpec {
 }
 
 /// Where a plugin's code comes from.
-#[derive(Clone, Copy, Debug)]
-pub enum PluginCode<'a> {
-    /// The gateway itself, by the name after `builtin:`.
-    Builtin(&'a str),
-    /// A file. It is not opened until the plugin is compiled.
-    File(&'a Path),
-    /// An `oci://`, `https://` or `http://` address. Do not log it: its query may be a credential.
-    Download(&'a str),
-}
-
-/// A plugin's `component`. It says whether the plugin is built in.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Component {
-    /// One that is compiled into the gateway, by the name after `builtin:`.
+    /// The gateway itself, by the name after `builtin:`.
     Builtin(String),
-    /// Any other: a path, resolved relative to the policy file, or the address of a download.
+    /// A file, resolved relative to the policy file. It is not opened until the plugin is compiled.
     File(PathBuf),
+    /// An `oci://`, `https://` or `http://` address. Do not log it: its query may be a credential.
+    Download(String),
 }
 
-impl<'a> PluginCode<'a> {
-    /// The only place that tells a file from a download: [`Component`] is released with two variants.
-    pub fn of(component: &'a Component) -> Self {
-        match component {
-            Component::Builtin(name) => Self::Builtin(name),
-            Component::File(path) => {
-                let address = path.to_str().filter(|text| is_address(text));
-                address.map_or(Self::File(path), Self::Download)
-            }
-        }
-    }
-}
-
-fn is_address(text: &str) -> bool {
+pub(crate) fn is_address(text: &str) -> bool {
     let scheme = text.split_once("://").map_or("", |(scheme, _)| scheme);
     ["oci", "https", "http"].iter().any(|known| scheme.eq_ignore_ascii_case(known))
 }
@@ -76,7 +54,7 @@ fn is_address(text: &str) -> bool {
 pub struct FormerVersion {
     /// Its component.
     pub component: FormerComponent,
-    /// Its `config`, in the format of [`PluginSpec::config_json`]. `None` means unchanged.
+    /// Its `config`, in the format of `PluginSpec::config_json`. `None` means unchanged.
     pub config_json: Option<String>,
 }
 
@@ -110,7 +88,8 @@ impl Read for Component {
             "\"builtin:NAME\", the path of a .wasm file, or an oci:// or https:// address";
         parsed(node, EXPECTED, |text| match text.strip_prefix("builtin:") {
             Some(name) => builtin(name).map(Self::Builtin),
-            None if text.ends_with(".wasm") || is_address(text) => Ok(Self::File(text.into())),
+            None if is_address(text) => Ok(Self::Download(text.to_owned())),
+            None if text.ends_with(".wasm") => Ok(Self::File(text.into())),
             None => Err(format!("must be {EXPECTED}, not {text:?}")),
         })
     }

@@ -20,7 +20,7 @@ use crate::key_rule::{KeyRule, OldKeys, OldRuleUse, Overlap};
 use crate::matcher::RouteMatch;
 use crate::method::SAFE_METHODS;
 use crate::path::AmbiguousPaths;
-use crate::plugin::{PluginCode, PluginSpec};
+use crate::plugin::{Component, PluginSpec};
 use crate::problem_form::ProblemForm;
 use crate::resolve::{Found, PathRefusal, Resolved, Routed, Router, Routing};
 use crate::upstream::Upstream;
@@ -106,9 +106,9 @@ pub(crate) fn files_of(
     plugins: &BTreeMap<String, PluginSpec>,
     auths: &BTreeMap<String, Authenticator>,
 ) -> Vec<PathBuf> {
-    let component = |plugin: &PluginSpec| match PluginCode::of(&plugin.component) {
-        PluginCode::File(path) => Some(path.to_owned()),
-        PluginCode::Builtin(_) | PluginCode::Download(_) => None,
+    let component = |plugin: &PluginSpec| match &plugin.component {
+        Component::File(path) => Some(path.to_owned()),
+        Component::Builtin(_) | Component::Download(_) => None,
     };
     let keys = |auth: &Authenticator| match &auth.proof {
         AuthMethod::Jwt(jwt) => match &jwt.keys {

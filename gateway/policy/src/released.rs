@@ -23,6 +23,7 @@ pub(crate) mod functions;
 mod guard;
 mod key_rule;
 pub mod load;
+pub(crate) mod plugin;
 pub mod policy;
 pub(crate) mod routes;
 mod scope;

@@ -9,4 +9,5 @@ pub use crate::json::JsonPointer;
 pub use crate::key_rule::OldRuleUse;
 pub use super::scope::ScopeSource;
 pub use crate::method::SAFE_METHODS;
-pub use crate::plugin::{BUILTINS, Component, FormerComponent, FormerVersion, PluginSpec};
+pub use crate::plugin::{BUILTINS, FormerComponent, FormerVersion};
+pub use super::plugin::{Component, PluginSpec};

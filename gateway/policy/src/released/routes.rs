@@ -19,7 +19,7 @@ use crate::key_rule::OldRuleUse;
 use crate::matcher::RouteMatch;
 use crate::method::SAFE_METHODS;
 use crate::path::AmbiguousPaths;
-use crate::plugin::PluginSpec;
+use super::plugin::PluginSpec;
 use crate::policy_set as own;
 use crate::problem_form::ProblemForm;
 use crate::resolve::{Found, PathRefusal, Resolved, Routed, Routing};
@@ -96,7 +96,7 @@ pub struct ResolvedPath<'a> {
 
 common_fields! {
     policy_set:
-    upstreams, auths, plugins, warnings, editions, files
+    upstreams, auths, warnings, editions, files
 }
 
 common_fields! {
@@ -143,9 +143,10 @@ impl PolicySet {
             problems
                 .push(not_expressible(format!("auth.{name}.forward.principal"), "is a JSON field"));
         }
+        let plugins = map_values(&loaded.plugins, PluginSpec::of);
         match Problems::of(problems) {
             Some(problems) => Err(problems.with_watched(loaded.files)),
-            None => Ok(policy_set!(loaded => Self { routes, loaded: Box::new(loaded) })),
+            None => Ok(policy_set!(loaded => Self { plugins, routes, loaded: Box::new(loaded) })),
         }
     }
 }
@@ -159,7 +160,8 @@ impl From<&PolicySet> for own::PolicySet {
             Arc::new(own::Route { guard, ..own::Route::from(&**route) })
         };
         let routes = policy.routes.iter().map(convert).collect();
-        policy_set!(policy => Self { routes, ..Self::clone(&policy.loaded) })
+        let plugins = map_values(&policy.plugins, PluginSpec::to_own);
+        policy_set!(policy => Self { plugins, routes, ..Self::clone(&policy.loaded) })
     }
 }
 
@@ -225,4 +227,8 @@ impl Routed for Route {
 /// The refusal of a value by a released function.
 pub(super) fn not_expressible(field: String, what: &str) -> Problem {
     Problem { file: None, field, rule: format!("{what}, which this program cannot read") }
+}
+
+fn map_values<A, B>(all: &BTreeMap<String, A>, convert: impl Fn(&A) -> B) -> BTreeMap<String, B> {
+    all.iter().map(|(name, value)| (name.clone(), convert(value))).collect()
 }

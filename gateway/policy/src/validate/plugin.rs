@@ -6,7 +6,7 @@ use oncegate_config::reader::{At, Report};
 use super::references::resolve_path;
 use super::verify;
 use crate::document::plugin::PluginDocument;
-use crate::plugin::{Component, FormerComponent, FormerVersion, PluginCode, PluginSpec};
+use crate::plugin::{Component, FormerComponent, FormerVersion, PluginSpec};
 
 /// The default of `reuse`. A plugin from a file gets a new instance for each call, so that it
 /// cannot leak data between requests. Built-in plugins are trusted like the gateway, and
@@ -26,7 +26,7 @@ pub(super) fn check(
     }
     let default_reuse = match component.value {
         Component::Builtin(_) => BUILTIN_REUSE_DEFAULT,
-        Component::File(_) => FILE_REUSE_DEFAULT,
+        Component::File(_) | Component::Download(_) => FILE_REUSE_DEFAULT,
     };
     let config_json = document.config.value.0;
     let sha256 = document.sha256.value().map(|pin| pin.0);
@@ -43,9 +43,9 @@ pub(super) fn check(
         verify.and_then(|verify| verify::check(verify, &component.value, &config_json, report));
     Some(PluginSpec {
         name: name.to_owned(),
-        component: match PluginCode::of(&component.value) {
-            PluginCode::File(path) => Component::File(resolve_path(&component.place, path)),
-            PluginCode::Builtin(_) | PluginCode::Download(_) => component.value,
+        component: match &component.value {
+            Component::File(path) => Component::File(resolve_path(&component.place, path)),
+            Component::Builtin(_) | Component::Download(_) => component.value,
         },
         config_json,
         sha256,
@@ -65,15 +65,15 @@ fn same_keys_as_error(
     config: &str,
 ) -> Option<&'static str> {
     let is_same = match (component, &former.component) {
-        (Component::File(_), _) if sha256.is_none() => {
+        (Component::File(_) | Component::Download(_), _) if sha256.is_none() => {
             return Some(
                 "needs `sha256` beside it, the digest of the new component: another build may make \
                  other keys",
             );
         }
-        (Component::File(_), FormerComponent::Sha256(digest)) => Some(*digest) == sha256,
+        (Component::File(_) | Component::Download(_), FormerComponent::Sha256(digest)) => Some(*digest) == sha256,
         (Component::Builtin(name), FormerComponent::Builtin(former)) => name == former,
-        (Component::File(_), FormerComponent::Builtin(_))
+        (Component::File(_) | Component::Download(_), FormerComponent::Builtin(_))
         | (Component::Builtin(_), FormerComponent::Sha256(_)) => false,
     };
     let same_config = former.config_json.as_ref().is_none_or(|former| former == config);

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
-use oncegate_policy::internal::{LoadedConfig, PluginCode, Settings};
-use oncegate_policy::{PluginSpec, Problem, Problems};
+use oncegate_policy::internal::{Component, LoadedConfig, PluginSpec, Settings};
+use oncegate_policy::{Problem, Problems};
 use oncegate_registry::{Address, Cache, Download, Downloader, Options, user_cache_directory};
 
 /// How many components are downloaded at a time.
@@ -35,9 +35,9 @@ impl Downloads {
         earlier: &Self,
     ) -> Result<Self, DownloadFailure> {
         let specs = loaded.policy.plugins.values();
-        let specs = specs.filter_map(|spec| match PluginCode::of(&spec.component) {
-            PluginCode::Download(address) => Some((spec, address)),
-            PluginCode::Builtin(_) | PluginCode::File(_) => None,
+        let specs = specs.filter_map(|spec| match &spec.component {
+            Component::Download(address) => Some((spec, address.as_str())),
+            Component::Builtin(_) | Component::File(_) => None,
         });
         let specs: Vec<_> = specs.collect();
         if specs.is_empty() {

@@ -10,11 +10,9 @@ use bytes::Bytes;
 use oncegate_config::bounded::COMPONENT_BYTES_MAX;
 use oncegate_http::upstream::check;
 use oncegate_plugin_host::{Host, LoadError, Plugin, PluginSource, Wasi};
-use oncegate_policy::internal::{
-    Coverage, Guard, LoadedConfig, OptionalScope, PluginCode, PolicySet, Route,
-};
+use oncegate_policy::internal::{Component, Coverage, Guard, LoadedConfig, OptionalScope, PluginSpec, PolicySet, Route, reads_webhook_ids};
 use oncegate_policy::settings::{FormerFingerprintSecret, Secrets};
-use oncegate_policy::{PluginSpec, Problem, Problems, Recording, reads_webhook_ids};
+use oncegate_policy::{Problem, Problems, Recording};
 
 use super::auth::Authenticator;
 use super::auth::webhook::Verifier;
@@ -331,16 +329,16 @@ async fn load_plugin(
     downloads: &Downloads,
     secrets: &Arc<BTreeMap<String, Vec<u8>>>,
 ) -> Result<(Arc<Plugin>, FrozenPlugins), String> {
-    let (place, bytes) = match PluginCode::of(&spec.component) {
-        PluginCode::Builtin(name) => {
+    let (place, bytes) = match &spec.component {
+        Component::Builtin(name) => {
             (format!("builtin:{name}"), Bytes::from_static(oncegate_built_in::component(name)?))
         }
-        PluginCode::Download(_) => {
+        Component::Download(_) => {
             let (address, bytes) =
                 downloads.of(&spec.name).ok_or("component was not downloaded")?;
             (address.to_string(), bytes.clone())
         }
-        PluginCode::File(path) => {
+        Component::File(path) => {
             let place = path.display().to_string();
             let bytes = read_file(path, COMPONENT_BYTES_MAX).await;
             let bytes =

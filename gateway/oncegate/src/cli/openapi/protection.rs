@@ -9,8 +9,8 @@ use http::{HeaderName, HeaderValue};
 use oncegate_config::time::format_duration;
 use oncegate_openapi::{Header, Protection, Refusal, RequestHeader};
 use oncegate_plugin_host::Plugin;
-use oncegate_policy::internal::{Guard, PolicySet, Route, Settings};
-use oncegate_policy::{Component, MissingKey, Mode};
+use oncegate_policy::internal::{Component, Guard, PolicySet, Route, Settings};
+use oncegate_policy::{MissingKey, Mode};
 use oncegate_server::internal::refusals::{self, SampleRefusal};
 
 const STATUS: (&str, &str) = (

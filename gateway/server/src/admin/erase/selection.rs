@@ -4,8 +4,7 @@ use std::collections::{BTreeSet, HashSet};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use oncegate_core::{Identity, OwnerToken, Record, State};
-use oncegate_policy::internal::{KeyRule, Overlap, PolicySet, Route, ScopeSource};
-use oncegate_policy::{Component, PluginSpec};
+use oncegate_policy::internal::{Component, KeyRule, Overlap, PluginSpec, PolicySet, Route, ScopeSource};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -227,7 +226,7 @@ fn may_narrow(policy: &PolicySet, plugins: &[String]) -> bool {
             // `scope` or `optional_scope`.
             NARROWING.contains(&name.as_str()) || spec.config_json.contains("scope\":")
         }
-        Component::File(_) => true,
+        Component::File(_) | Component::Download(_) => true,
     };
     plugins.iter().filter_map(|name| policy.plugins.get(name)).any(narrows)
 }

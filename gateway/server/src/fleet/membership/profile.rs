@@ -6,10 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use oncegate_core::hex;
-use oncegate_policy::internal::{
-    Overlap, ProfileFields, ProfileText, Profiled, Route, upstream_options,
-};
-use oncegate_policy::{AuthMethod, Component, PluginSpec, RouteIndex};
+use oncegate_policy::internal::{Component, Overlap, PluginSpec, ProfileFields, ProfileText, Profiled, Route, upstream_options};
+use oncegate_policy::{AuthMethod, RouteIndex};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -148,7 +146,7 @@ impl Part {
         let mut part = Self::of(spec);
         let component = match &spec.component {
             Component::Builtin(name) => format!("builtin:{name}"),
-            Component::File(_) => {
+            Component::File(_) | Component::Download(_) => {
                 let digest = generation.plugin(&spec.name).map_or("", |one| one.digest_hex());
                 format!("sha256 {}", digest.get(..16).unwrap_or(digest))
             }

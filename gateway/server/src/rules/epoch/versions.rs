@@ -2,7 +2,8 @@
 //! equivalent (`same_keys_as`).
 
 use oncegate_core::hex;
-use oncegate_policy::{Component, FormerComponent, PluginSpec};
+use oncegate_policy::internal::{Component, PluginSpec};
+use oncegate_policy::FormerComponent;
 use sha2::{Digest, Sha256};
 
 use crate::rules::generation::Generation;
@@ -64,7 +65,7 @@ pub(super) fn versions(generation: &Generation, names: &[String]) -> Vec<Version
         let spec = generation.policy.plugins.get(name)?;
         let now = match &spec.component {
             Component::Builtin(builtin) => Version::builtin(builtin, &spec.config_json),
-            Component::File(_) => {
+            Component::File(_) | Component::Download(_) => {
                 let digest = generation.plugin(name).map_or("", |plugin| plugin.digest_hex());
                 Version::file(digest, &spec.config_json)
             }

@@ -8,7 +8,7 @@ use oncegate_core::internal::frame::frame_identity;
 use oncegate_core::{Framer, Identity, Key, Operation};
 use oncegate_plugin_host::internal::Entries;
 use oncegate_plugin_host::{self as plugin_host, KeySource, Tracking};
-use oncegate_policy::Component;
+use oncegate_policy::internal::Component;
 use oncegate_policy::internal::{Guard, KeyRule, PolicySet};
 use sha2::{Digest, Sha256};
 
@@ -156,7 +156,7 @@ fn may_derive(policy: &PolicySet, plugins: &[String]) -> bool {
     let only_sent = |name: &String| {
         policy.plugins.get(name).is_some_and(|spec| match &spec.component {
             Component::Builtin(builtin) => ONLY_SENT.contains(&builtin.as_str()),
-            Component::File(_) => false,
+            Component::File(_) | Component::Download(_) => false,
         })
     };
     !plugins.iter().all(only_sent)
