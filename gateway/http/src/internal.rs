@@ -1,10 +1,45 @@
 //! What the gateway's own crates share. These names may change in any release.
 
-use oncegate_policy::internal::PolicySet;
+use std::pin::Pin;
+use std::sync::Arc;
 
-use crate::upstream::UpstreamClient;
+use axum::body::Body;
+use bytes::Bytes;
+use http::Response;
+use http::request::Parts;
+use oncegate_policy::internal::{PolicySet, Upstream};
+
+use crate::upstream::{CallError, LeaseEnd, ResponseBody, UpstreamClient, check_settings};
 
 /// [`UpstreamClient::adopt`] for the product's own type of policy.
 pub fn adopt(client: &UpstreamClient, policy: &PolicySet) {
     client.switch_to(policy);
+}
+
+/// Checks that a client can be built for this upstream.
+pub fn check(upstream: &Upstream) -> Result<(), String> {
+    check_settings(upstream)
+}
+
+/// [`UpstreamClient::send_buffered`] for the product's own type of upstream.
+pub async fn send_buffered(
+        client: &UpstreamClient,
+        upstream: &Arc<Upstream>,
+        parts: &Parts,
+        body: &Bytes,
+        deadline: Pin<&mut impl Future<Output = ()>>,
+        lease: Option<&LeaseEnd>,
+    ) -> Result<Response<ResponseBody>, CallError> {
+    client.call_buffered(upstream, parts, body, deadline, lease).await
+}
+
+/// [`UpstreamClient::send_stream`] for the product's own type of upstream.
+pub async fn send_stream(
+        client: &UpstreamClient,
+        upstream: &Arc<Upstream>,
+        parts: &Parts,
+        body: Body,
+        deadline: Pin<&mut impl Future<Output = ()>>,
+    ) -> Result<Response<ResponseBody>, CallError> {
+    client.call_stream(upstream, parts, body, deadline).await
 }

@@ -1,13 +1,69 @@
 //! The exported functions that take the released types of a policy. They convert them to the product's own.
 
-use oncegate_policy::PolicySet;
+use std::pin::Pin;
+use std::sync::Arc;
 
-use crate::upstream::UpstreamClient;
+use axum::body::Body;
+use bytes::Bytes;
+use http::Response;
+use http::request::Parts;
+use oncegate_policy::{PolicySet, Upstream, internal as own};
+
+use crate::upstream::{CallError, LeaseEnd, ResponseBody, UpstreamClient, check_settings};
+
+/// Checks that a client can be built for this upstream, mainly its TLS settings.
+pub fn check(upstream: &Upstream) -> Result<(), String> {
+    check_settings(&upstream.into())
+}
 
 impl UpstreamClient {
     /// Switches to a new policy. Unchanged upstreams keep their connections. Removed upstreams lose
     /// them when their last request ends.
     pub fn adopt(&self, policy: &PolicySet) {
-        self.switch_to(&policy.into());
+        let own = own::PolicySet::from(policy);
+        let all = policy.upstreams.values().zip(own.upstreams.values());
+        let without = all.filter(|(_, own)| !own.forwarded_headers);
+        let mut known = self.without_forwarding.lock();
+        known.retain(|upstream| upstream.strong_count() > 0);
+        known.extend(without.map(|(upstream, _)| Arc::downgrade(upstream)));
+        drop(known);
+        self.switch_to(&own);
+    }
+
+    /// Sends a request with a buffered body. When `deadline` completes, the error says whether the
+    /// request may have been sent. With a `lease`, nothing is sent after its end, however long the
+    /// wait for a connection was.
+    pub async fn send_buffered(
+        &self,
+        upstream: &Arc<Upstream>,
+        parts: &Parts,
+        body: &Bytes,
+        deadline: Pin<&mut impl Future<Output = ()>>,
+        lease: Option<&LeaseEnd>,
+    ) -> Result<Response<ResponseBody>, CallError> {
+        self.call_buffered(&self.own_upstream(upstream), parts, body, deadline, lease).await
+    }
+
+    /// Sends a request whose body is streamed from the client. It times out when `deadline`
+    /// completes.
+    pub async fn send_stream(
+        &self,
+        upstream: &Arc<Upstream>,
+        parts: &Parts,
+        body: Body,
+        deadline: Pin<&mut impl Future<Output = ()>>,
+    ) -> Result<Response<ResponseBody>, CallError> {
+        self.call_stream(&self.own_upstream(upstream), parts, body, deadline).await
+    }
+
+    /// Adds `forwarded_headers` from the adopted policies. A request that began before a reload must not
+    /// fall back to the default.
+    fn own_upstream(&self, upstream: &Arc<Upstream>) -> Arc<own::Upstream> {
+        let with = |forwarded_headers| own::Upstream { forwarded_headers, ..own::Upstream::from(&**upstream) };
+        let current = self.current(&upstream.name);
+        current.filter(|current| **current == with(current.forwarded_headers)).unwrap_or_else(|| {
+            let known = self.without_forwarding.lock();
+            Arc::new(with(known.iter().all(|one| one.as_ptr() != Arc::as_ptr(upstream))))
+        })
     }
 }

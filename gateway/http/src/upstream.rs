@@ -37,9 +37,9 @@ use axum::body::Body;
 use bytes::Bytes;
 use http::Response;
 use http::request::Parts;
-use oncegate_policy::internal::{PolicySet, UpstreamOptions, upstream_options};
+use oncegate_policy::internal::{PolicySet, Upstream};
 use oncegate_policy::settle::Proof;
-use oncegate_policy::{Balance, Upstream};
+use oncegate_policy::Balance;
 use parking_lot::{Mutex, RwLock};
 
 use self::connect::ConnectError;
@@ -52,6 +52,7 @@ use self::outgoing::OutgoingRequest;
 use self::payload::{Arrival, SendError};
 pub use self::response_body::ResponseBody;
 pub use crate::deprecated::upstream::*;
+pub use crate::released::check;
 
 /// The delay before the second round over all endpoints, and before each later round.
 const RETRY_BACKOFF: [Duration; 2] = [Duration::from_millis(50), Duration::from_millis(150)];
@@ -61,9 +62,8 @@ const RETRY_BACKOFF: [Duration; 2] = [Duration::from_millis(50), Duration::from_
 pub struct UpstreamClient {
     /// An entry is used only if its settings equal those of the request's policy.
     upstreams_by_name: RwLock<HashMap<String, UpstreamEntry>>,
-    /// Of the upstreams of all adopted policies, for as long as a request may use them. One that began
-    /// before a reload must not fall back to the defaults.
-    options: Mutex<Vec<(Weak<Upstream>, UpstreamOptions)>>,
+    /// Only for the released methods, whose upstream cannot say `forwarded_headers = false`.
+    pub(crate) without_forwarding: Mutex<Vec<Weak<oncegate_policy::Upstream>>>,
     dial: Option<Dial>,
 }
 
@@ -75,9 +75,9 @@ impl From<ConnectError> for CallError {
     }
 }
 
-/// Checks that a client can be built for this upstream, mainly its TLS settings.
-pub fn check(upstream: &Upstream) -> Result<(), String> {
-    Endpoints::new(upstream, UpstreamOptions::default(), None).map(drop)
+/// Whether a client can be built for this upstream, mainly with its TLS settings.
+pub(crate) fn check_settings(upstream: &Upstream) -> Result<(), String> {
+    Endpoints::new(upstream, None).map(drop)
 }
 
 impl UpstreamClient {
@@ -89,13 +89,10 @@ impl UpstreamClient {
     /// Switches to a new policy. Unchanged upstreams keep their connections. Removed upstreams lose
     /// them when their last request ends.
     pub(crate) fn switch_to(&self, policy: &PolicySet) {
-        self.remember_options(policy);
         let mut upstreams_by_name = self.upstreams_by_name.write();
         let mut adopted = HashMap::new();
         for (name, upstream) in &policy.upstreams {
-            let is_unchanged = |(before, endpoints): &UpstreamEntry| {
-                before == upstream && endpoints.options == upstream_options(policy, name)
-            };
+            let is_unchanged = |(before, _): &UpstreamEntry| before == upstream;
             let endpoints = match upstreams_by_name.remove(name).filter(is_unchanged) {
                 Some((_, endpoints)) => endpoints,
                 None => match self.endpoints_of(upstream) {
@@ -127,21 +124,13 @@ impl UpstreamClient {
         states.collect()
     }
 
-    fn remember_options(&self, policy: &PolicySet) {
-        let mut known = self.options.lock();
-        known.retain(|(upstream, _)| upstream.strong_count() > 0);
-        let all = policy.upstreams.iter();
-        let all = all.map(|(name, one)| (Arc::downgrade(one), upstream_options(policy, name)));
-        known.extend(all.filter(|(_, options)| *options != UpstreamOptions::default()));
+    /// The upstream of this name in the current policy.
+    pub(crate) fn current(&self, name: &str) -> Option<Arc<Upstream>> {
+        self.upstreams_by_name.read().get(name).map(|(upstream, _)| Arc::clone(upstream))
     }
 
-    fn endpoints_of(&self, upstream: &Arc<Upstream>) -> Result<Arc<Endpoints>, String> {
-        let options = {
-            let known = self.options.lock();
-            let own = known.iter().find(|(one, _)| one.as_ptr() == Arc::as_ptr(upstream));
-            own.map(|(_, options)| *options).unwrap_or_default()
-        };
-        Endpoints::new(upstream, options, self.dial.as_ref()).map(Arc::new)
+    fn endpoints_of(&self, upstream: &Upstream) -> Result<Arc<Endpoints>, String> {
+        Endpoints::new(upstream, self.dial.as_ref()).map(Arc::new)
     }
 
     /// The endpoints of an upstream as this request's policy describes it. If a reload has changed
@@ -164,7 +153,7 @@ impl UpstreamClient {
     /// Sends a request with a buffered body. When `deadline` completes, the error says whether the
     /// request may have been sent. With a `lease`, nothing is sent after its end, however long the
     /// wait for a connection was.
-    pub async fn send_buffered(
+    pub(crate) async fn call_buffered(
         &self,
         upstream: &Arc<Upstream>,
         parts: &Parts,
@@ -183,7 +172,7 @@ impl UpstreamClient {
 
     /// Sends a request whose body is streamed from the client. It times out when `deadline`
     /// completes.
-    pub async fn send_stream(
+    pub(crate) async fn call_stream(
         &self,
         upstream: &Arc<Upstream>,
         parts: &Parts,
@@ -241,25 +230,23 @@ struct Endpoints {
     list: Vec<Arc<Endpoint>>,
     balance: Balance,
     turn: AtomicUsize,
-    options: UpstreamOptions,
 }
 
 impl Endpoints {
     fn new(
         upstream: &Upstream,
-        options: UpstreamOptions,
         dial: Option<&Dial>,
     ) -> Result<Self, String> {
         let tls = connect::tls_config(upstream)?;
         let endpoint =
-            |config| Endpoint::new(upstream, options, config, tls.as_ref(), dial).map(Arc::new);
+            |config| Endpoint::new(upstream, config, tls.as_ref(), dial).map(Arc::new);
         let list = upstream.endpoints.iter().map(endpoint).collect::<Result<_, _>>()?;
-        Ok(Self { list, balance: upstream.balance, turn: AtomicUsize::new(0), options })
+        Ok(Self { list, balance: upstream.balance, turn: AtomicUsize::new(0) })
     }
 
     fn start_health_checks(&self, upstream: &Upstream) {
-        if let Some(check) = &upstream.health {
-            self.list.iter().for_each(|endpoint| health::start_checks(endpoint, check.clone()));
+        if let Some(settings) = &upstream.health {
+            self.list.iter().for_each(|endpoint| health::start_checks(endpoint, settings.clone()));
         }
     }
 
@@ -467,7 +454,7 @@ mod tests {
                 Err(std::io::ErrorKind::ConnectionRefused.into())
             }));
             let target =
-                Arc::new(Upstream { tries, ..(*loaded.policy.routes[0].upstream).clone() });
+                Arc::new(oncegate_policy::Upstream { tries, ..(*loaded.policy.routes[0].upstream).clone() });
             let deadline = pin!(sleep(Duration::from_secs(5)));
             let sent = client.send_buffered(&target, &parts, &Bytes::new(), deadline, None).await;
             assert!(matches!(sent, Err(CallError::NeverSent(..))));

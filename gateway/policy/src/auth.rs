@@ -4,90 +4,14 @@
 //! request, so an unauthenticated caller never gets a stored response.
 
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::time::Duration;
 
 use oncegate_config::form::Form;
 use oncegate_config::reader::{Node, Read};
 use oncegate_config::scalar::{choice, choices};
 
-use crate::upstream::Upstream;
-
 #[allow(deprecated)]
 pub use crate::deprecated::Proof;
-
-/// A named authenticator, `[auth.NAME]`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Authenticator {
-    /// Its name in the policy, by which a route's `scope` refers to it.
-    pub name: String,
-    /// The authentication method.
-    pub proof: AuthMethod,
-    /// The policy file that defines it.
-    pub declared_in: PathBuf,
-}
-
-/// An authentication method.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum AuthMethod {
-    /// A signed token in `Authorization: Bearer` (RFC 7519).
-    Jwt(Jwt),
-    /// An API key in a header.
-    ApiKey(ApiKeys),
-    /// A TLS client certificate that the listener has verified.
-    ClientCertificate(CertificateName),
-    /// A call to the operator's authentication service.
-    Forward(ForwardAuth),
-}
-
-impl AuthMethod {
-    /// Describes where the principal comes from. The text is part of the identity, so it must not
-    /// change.
-    pub fn principal(&self) -> String {
-        match self {
-            Self::Jwt(jwt) => format!("claim {} of {}", jwt.claim, jwt.issuer),
-            Self::ApiKey(_) => "name of an API key".to_owned(),
-            Self::ClientCertificate(CertificateName::Subject) => {
-                "subject of a client certificate".to_owned()
-            }
-            Self::Forward(forward) => {
-                format!("header {} of {}", forward.principal, forward.upstream.name)
-            }
-        }
-    }
-}
-
-/// The rules for accepting a JWT.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Jwt {
-    /// The source of the public keys.
-    pub keys: JwtKeys,
-    /// The `iss` a token must have.
-    pub issuer: String,
-    /// The token must have one of these audiences.
-    pub audience: Vec<String>,
-    /// The claim that contains the audience.
-    pub audience_claim: String,
-    /// The allowed signature algorithms. All are asymmetric.
-    pub algorithms: Vec<JwtAlgorithm>,
-    /// The claim that contains the principal.
-    pub claim: String,
-}
-
-/// The source of a JSON Web Key Set (RFC 7517).
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum JwtKeys {
-    /// A file, which is watched for changes.
-    File(PathBuf),
-    /// An upstream that serves the set, or an OpenID discovery document that names it. The set is fetched
-    /// again when a token names an unknown key.
-    Upstream {
-        /// The upstream that serves the key set.
-        upstream: Arc<Upstream>,
-        /// The path of the request.
-        path: String,
-    },
-}
+pub use crate::released::auth::{AuthMethod, Authenticator, ForwardAuth, Jwt, JwtKeys};
 
 /// An asymmetric signature algorithm (RFC 7518, section 3.1; RFC 8037).
 #[allow(missing_docs, reason = "the names are those of the registry")]
@@ -118,23 +42,6 @@ pub struct ApiKeys {
 pub enum CertificateName {
     /// The distinguished name of its subject.
     Subject,
-}
-
-/// Authentication by a call to the operator's service, before each guarded request.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ForwardAuth {
-    /// The authentication service.
-    pub upstream: Arc<Upstream>,
-    /// The path of the GET request.
-    pub path: String,
-    /// The request headers that are copied to the call, in lower case.
-    pub headers: Vec<String>,
-    /// The response header that contains the principal, in lower case.
-    pub principal: String,
-    /// Whether the service gets the path in the client's bytes, and not in the canonical form.
-    pub raw_path: bool,
-    /// The timeout of the call.
-    pub timeout: Duration,
 }
 
 choices! {

@@ -26,7 +26,7 @@
 //! - A route setting that also applies without `key` is copied in `validate/route.rs`. Add it to
 //!   `UNGUARDED_KEYS` there.
 //! - The compiler asks for a new field of `Guard` in `profile.rs` and in `released/guard.rs`.
-//! - `Upstream` is released, and cannot gain a field. Add it to `UpstreamOptions` in `upstream_options.rs`.
+//! - `Upstream` is in `upstream_settings.rs`. A new field is also needed in `profile.rs` and in `released/upstream.rs`.
 //! - A setting that changes identities or fingerprints must be part of `KeyRule`, of `overlap` and
 //!   of the server's epoch. Otherwise a retry after a reload runs again.
 //! - If running gateways differ in a route setting, that is an alert that a key can run twice. List a

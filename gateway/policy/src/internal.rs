@@ -6,7 +6,7 @@ pub use crate::comparison::BodyComparison;
 pub use crate::content_key::derives_from_content;
 pub use crate::coverage::{Coverage, GuardedWrites, Handling, RouteOutline, parse_match};
 pub use crate::guard::{Guard, record_lifetime};
-use crate::json::JsonPointer;
+pub use crate::authenticator::{AuthMethod, Authenticator, ForwardAuth, Jwt, JwtKeys, PrincipalSource};
 pub use crate::key_rule::{FingerprintRule, KeyRule, OldKeys, Overlap, ScopeSource};
 pub use crate::loader::{LoadedConfig, load, load_policy_set};
 pub use crate::optional_scope::OptionalScope;
@@ -22,19 +22,9 @@ pub use crate::starter::setup::*;
 pub use crate::store_section::store_section;
 pub use crate::store_settings::{StoreSettings, postgres_database};
 pub use crate::store_url::{PostgresAddress, StoreAddress, is_embedded_store, is_postgres};
-pub use crate::upstream_options::UpstreamOptions;
+pub use crate::upstream_settings::Upstream;
 pub use crate::url::split_url;
 pub use crate::validate::webhooks::reads_webhook_ids;
-
-/// The further settings of the policy's upstream with this name.
-pub fn upstream_options(policy: &PolicySet, name: &str) -> UpstreamOptions {
-    policy.upstream_options.get(name).copied().unwrap_or_default()
-}
-
-/// The JSON field that names the caller, if the forward authenticator with this name reads one.
-pub fn principal_field<'a>(policy: &'a PolicySet, name: &str) -> Option<&'a JsonPointer> {
-    policy.principal_fields.get(name)
-}
 
 /// A warning for each environment variable that looks like a setting, and is ignored.
 pub fn ignored_variables(policy: &PolicySet) -> impl Iterator<Item = String> {

@@ -18,6 +18,7 @@
 pub mod address;
 mod admin_api;
 pub mod auth;
+mod authenticator;
 mod comparison;
 mod content_key;
 mod contract;
@@ -64,7 +65,7 @@ mod store_url;
 mod stream;
 mod template;
 pub mod upstream;
-mod upstream_options;
+mod upstream_settings;
 mod url;
 mod validate;
 mod variants;

@@ -157,7 +157,7 @@ fn policy_set(
     mut watched: Vec<PathBuf>,
     report: Report,
 ) -> Result<PolicySet, Problems> {
-    let Definitions { upstreams, auths, plugins, routes, upstream_options, principal_fields } =
+    let Definitions { upstreams, auths, plugins, routes } =
         checked;
     watched.extend(files_of(&plugins, &auths));
     let authorities = upstreams.values().filter_map(|upstream| upstream.tls.ca.as_ref());
@@ -183,8 +183,6 @@ fn policy_set(
         ignored_variables: Vec::new(),
         router: Arc::new(Router { matcher, variants }),
         guarded,
-        upstream_options,
-        principal_fields,
     })
 }
 

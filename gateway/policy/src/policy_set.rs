@@ -11,11 +11,10 @@ use std::time::{Duration, SystemTime};
 use oncegate_config::error::Warning;
 use oncegate_core::Operation;
 
-use crate::auth::{AuthMethod, Authenticator, JwtKeys};
+use crate::authenticator::{AuthMethod, Authenticator, JwtKeys};
 use crate::contract::Contract;
 use crate::edition::Editions;
 use crate::guard::{Guard, Mode, record_lifetime};
-use crate::json::JsonPointer;
 use crate::key_rule::{KeyRule, OldKeys, OldRuleUse, Overlap};
 use crate::matcher::RouteMatch;
 use crate::method::SAFE_METHODS;
@@ -23,8 +22,7 @@ use crate::path::AmbiguousPaths;
 use crate::plugin::{Component, PluginSpec};
 use crate::problem_form::ProblemForm;
 use crate::resolve::{Found, PathRefusal, Resolved, Routed, Router, Routing};
-use crate::upstream::Upstream;
-use crate::upstream_options::UpstreamOptions;
+use crate::upstream_settings::Upstream;
 
 /// The routes, upstreams, authenticators and plugins of one generation.
 #[derive(Clone, Debug)]
@@ -50,10 +48,6 @@ pub struct PolicySet {
     pub(crate) router: Arc<Router>,
     /// No two guarded routes share an operation. An unguarded one may have that of a guarded one.
     pub(crate) guarded: HashMap<Operation, Arc<Route>>,
-    /// By the name of the upstream.
-    pub(crate) upstream_options: BTreeMap<String, UpstreamOptions>,
-    /// By the name of a forward authenticator that reads JSON.
-    pub(crate) principal_fields: BTreeMap<String, JsonPointer>,
 }
 
 impl PolicySet {

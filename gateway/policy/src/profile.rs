@@ -6,12 +6,12 @@
 mod text;
 
 pub use self::text::ProfileText;
-use crate::auth::{ApiKeys, ForwardAuth, Jwt};
+use crate::authenticator::{ForwardAuth, Jwt};
+use crate::auth::ApiKeys;
 use crate::guard::Guard;
 use crate::plugin::PluginSpec;
 use crate::policy_set::Route;
-use crate::upstream::Upstream;
-use crate::upstream_options::UpstreamOptions;
+use crate::upstream_settings::Upstream;
 
 /// The names of settings, each with its [`ProfileText`].
 pub struct ProfileFields {
@@ -89,14 +89,9 @@ profiled! {
         "keepalive_timeout": keepalive_timeout, "tries": tries, "max_requests": max_requests,
         "eject_after": eject_after, "eject_for": eject_for, "health": health,
     }
+    options { "forwarded_headers": forwarded_headers unless true }
     // Places, which may differ between machines.
     omitted { declared_in, endpoints, host, allow_addresses, tls }
-}
-
-profiled! {
-    UpstreamOptions
-    settings {}
-    options { "forwarded_headers": forwarded_headers unless true }
 }
 
 profiled! {

@@ -19,6 +19,7 @@ macro_rules! common_fields {
     };
 }
 
+pub(crate) mod auth;
 pub(crate) mod functions;
 mod guard;
 mod key_rule;
@@ -28,3 +29,4 @@ pub mod policy;
 pub(crate) mod routes;
 mod scope;
 pub(crate) mod settings;
+pub(crate) mod upstream;

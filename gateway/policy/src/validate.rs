@@ -10,14 +10,12 @@ use oncegate_config::error::Place;
 use oncegate_config::name::check_name;
 use oncegate_config::reader::{Field, Named, Report};
 
-use crate::auth::Authenticator;
+use crate::authenticator::Authenticator;
 use crate::document::FileDocument;
-use crate::json::JsonPointer;
 use crate::plugin::PluginSpec;
 use crate::policy_set::Route;
 use crate::settings::Secrets;
-use crate::upstream::Upstream;
-use crate::upstream_options::UpstreamOptions;
+use crate::upstream_settings::Upstream;
 
 mod auth;
 mod contract;
@@ -51,8 +49,6 @@ pub(crate) struct Definitions {
     pub(crate) auths: BTreeMap<String, Authenticator>,
     pub(crate) plugins: BTreeMap<String, PluginSpec>,
     pub(crate) routes: Vec<Route>,
-    pub(crate) upstream_options: BTreeMap<String, UpstreamOptions>,
-    pub(crate) principal_fields: BTreeMap<String, JsonPointer>,
 }
 
 /// Validates everything except the settings. `complete` is false if a file could not be read.
@@ -66,7 +62,6 @@ pub(crate) fn policy(
     let mut references = References {
         upstreams: Defined::new(),
         auths: Defined::new(),
-        principal_fields: BTreeMap::new(),
         plugins: Defined::new(),
         secrets,
         is_unsealed,
@@ -74,18 +69,8 @@ pub(crate) fn policy(
     };
     let (mut routes, mut auths) = (Vec::new(), Vec::new());
     let mut any_route = false;
-    let mut upstream_options = BTreeMap::new();
     for file in files {
-        define(
-            file.upstreams,
-            &mut references.upstreams,
-            report,
-            |name, place, document, report| {
-                let forwarded_headers = document.forwarded_headers.value;
-                upstream_options.insert(name.to_owned(), UpstreamOptions { forwarded_headers });
-                upstream::check(name, place, document, report)
-            },
-        );
+        define(file.upstreams, &mut references.upstreams, report, upstream::check);
         define(file.plugins, &mut references.plugins, report, plugin::check);
         auths.push(file.auths);
         any_route |= match &file.routes {
@@ -99,14 +84,11 @@ pub(crate) fn policy(
     let mut defined = Defined::new();
     for auths in auths {
         define(auths, &mut defined, report, |name, place, document, report| {
-            if let Some(field) = auth::principal_field(&document) {
-                references.principal_fields.insert(name.to_owned(), field);
-            }
             auth::authenticator(name, place, document, &references, report)
         });
     }
     references.auths = defined;
-    upstream::check_forward_auths(&references, &upstream_options, report);
+    upstream::check_forward_auths(&references, report);
     if complete && !any_route {
         report.problem(&Place::program("route"), "is required: no file defines a `[[route]]`");
     }
@@ -123,8 +105,6 @@ pub(crate) fn policy(
         auths: valid_entries(references.auths),
         plugins: valid_entries(references.plugins),
         routes,
-        upstream_options,
-        principal_fields: references.principal_fields,
     }
 }
 

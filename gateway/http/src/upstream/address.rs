@@ -3,8 +3,8 @@
 use http::request::Parts;
 use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{HeaderValue, Request, Uri, Version, header};
-use oncegate_policy::internal::UpstreamOptions;
-use oncegate_policy::{Endpoint, Protocol, Upstream};
+use oncegate_policy::internal::Upstream;
+use oncegate_policy::{Endpoint, Protocol};
 
 use crate::hops::remove_forwarding;
 use crate::interim::Interim;
@@ -22,7 +22,6 @@ pub(super) struct Address {
 impl Address {
     pub(super) fn new(
         upstream: &Upstream,
-        options: UpstreamOptions,
         endpoint: &Endpoint,
     ) -> Result<Self, String> {
         let value = |host: &str| HeaderValue::from_str(host).map_err(|error| error.to_string());
@@ -31,7 +30,7 @@ impl Address {
             is_tls: endpoint.tls,
             host: upstream.host.as_deref().map(value).transpose()?,
             default_host: value(&endpoint.host_header())?,
-            forwarded_headers: options.forwarded_headers,
+            forwarded_headers: upstream.forwarded_headers,
         })
     }
 

@@ -11,8 +11,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use http::{Request, Response, Version, header};
-use oncegate_policy::internal::UpstreamOptions;
-use oncegate_policy::{Endpoint as EndpointConfig, Protocol, Upstream};
+use oncegate_policy::internal::Upstream;
+use oncegate_policy::{Endpoint as EndpointConfig, Protocol};
 use parking_lot::{Mutex, MutexGuard};
 use rustls::ClientConfig;
 use tokio::runtime::{Handle, Id};
@@ -157,14 +157,13 @@ pub(super) struct CheckedOut {
 impl Endpoint {
     pub(super) fn new(
         upstream: &Upstream,
-        options: UpstreamOptions,
         config: &EndpointConfig,
         tls: Option<&Arc<ClientConfig>>,
         dial: Option<&Dial>,
     ) -> Result<Self, String> {
         Ok(Self {
             config: config.clone(),
-            address: Address::new(upstream, options, config)?,
+            address: Address::new(upstream, config)?,
             keepalive_timeout: upstream.keepalive_timeout,
             protocol: upstream.protocol,
             trust_refused_stream: upstream.trust_refused_stream,

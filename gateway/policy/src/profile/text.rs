@@ -9,6 +9,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use oncegate_core::{Meaning, OnUnknown};
 
 use crate::auth::JwtAlgorithm;
+use crate::authenticator::PrincipalSource;
 use crate::contract::{Contract, RefusalRule, RefusalSelector};
 use crate::guard::{InFlight, MissingKey, Mode, OnPluginError, OnStoreError};
 use crate::headers::{HeaderPattern, ReplayDrop};
@@ -160,6 +161,16 @@ enums! {
 impl ProfileText for RpcStatus {
     fn profile_text(&self) -> String {
         format!("RpcStatus({})", self.0)
+    }
+}
+
+/// A JSON field has the empty text. Gateways compare it in the key rule of each route that uses it.
+impl ProfileText for PrincipalSource {
+    fn profile_text(&self) -> String {
+        match self {
+            Self::Header(name) => name.profile_text(),
+            Self::Json(_) => "".profile_text(),
+        }
     }
 }
 

@@ -10,7 +10,7 @@ use oncegate_core::Operation;
 
 use super::guard::Guard;
 use super::key_rule::{KeyRule, OldKeys, Overlap};
-use crate::auth::Authenticator;
+use super::auth::Authenticator;
 use crate::contract::Contract;
 use crate::edition::Editions;
 use crate::exceptions::Exception;
@@ -23,7 +23,8 @@ use super::plugin::PluginSpec;
 use crate::policy_set as own;
 use crate::problem_form::ProblemForm;
 use crate::resolve::{Found, PathRefusal, Resolved, Routed, Routing};
-use crate::upstream::Upstream;
+use super::upstream::Upstream;
+use crate::upstream_settings::Upstream as OwnUpstream;
 
 /// The routes, upstreams, authenticators and plugins of one generation.
 #[derive(Debug)]
@@ -96,12 +97,12 @@ pub struct ResolvedPath<'a> {
 
 common_fields! {
     policy_set:
-    upstreams, auths, warnings, editions, files
+    warnings, editions, files
 }
 
 common_fields! {
     route:
-    operation, matcher, upstream, upstream_timeout, problem_form, contract, ambiguous_paths
+    operation, matcher, upstream_timeout, problem_form, contract, ambiguous_paths
 }
 
 impl PolicySet {
@@ -129,9 +130,12 @@ impl PolicySet {
     }
 
     pub(super) fn of(loaded: own::PolicySet) -> Result<Self, Problems> {
-        let (mut routes, mut problems) = (Vec::new(), Vec::new());
+        let upstreams = map_values(&loaded.upstreams, |own| Arc::new(Upstream::of(own)));
+        // Validation has resolved every name.
+        let upstream = |own: &OwnUpstream| Arc::clone(&upstreams[&own.name]);
+        let (mut routes, mut auths, mut problems) = (Vec::new(), BTreeMap::new(), Vec::new());
         for route in &loaded.routes {
-            match Route::of(route) {
+            match Route::of(route, upstream(&route.upstream)) {
                 Some(route) => routes.push(Arc::new(route)),
                 None => problems.push(not_expressible(
                     format!("route `{}`", route.operation),
@@ -139,14 +143,18 @@ impl PolicySet {
                 )),
             }
         }
-        for name in loaded.principal_fields.keys() {
-            problems
-                .push(not_expressible(format!("auth.{name}.forward.principal"), "is a JSON field"));
+        for (name, auth) in &loaded.auths {
+            match Authenticator::of(auth, upstream) {
+                Some(auth) => drop(auths.insert(name.clone(), auth)),
+                None => problems.push(not_expressible(format!("auth.{name}.forward.principal"), "is a JSON field")),
+            }
         }
         let plugins = map_values(&loaded.plugins, PluginSpec::of);
         match Problems::of(problems) {
             Some(problems) => Err(problems.with_watched(loaded.files)),
-            None => Ok(policy_set!(loaded => Self { plugins, routes, loaded: Box::new(loaded) })),
+            None => Ok(policy_set!(loaded => Self {
+                upstreams, auths, plugins, routes, loaded: Box::new(loaded)
+            })),
         }
     }
 }
@@ -154,14 +162,20 @@ impl PolicySet {
 /// The routes keep their order.
 impl From<&PolicySet> for own::PolicySet {
     fn from(policy: &PolicySet) -> Self {
+        let upstream = |one: &Upstream| one.to_own(policy.loaded.upstreams.get(&one.name));
+        let upstreams = map_values(&policy.upstreams, |one| upstream(one));
+        let auths = map_values(&policy.auths, |auth| auth.to_own(upstream));
         let convert = |route: &Arc<Route>| {
             let loaded = policy.loaded.guard_of(&route.operation);
             let guard = route.guard.as_ref().map(|guard| guard.to_own(loaded));
-            Arc::new(own::Route { guard, ..own::Route::from(&**route) })
+            let upstream = upstream(&route.upstream);
+            Arc::new(own::Route { upstream, guard, ..own::Route::from(&**route) })
         };
         let routes = policy.routes.iter().map(convert).collect();
         let plugins = map_values(&policy.plugins, PluginSpec::to_own);
-        policy_set!(policy => Self { plugins, routes, ..Self::clone(&policy.loaded) })
+        policy_set!(policy => Self {
+            upstreams, auths, plugins, routes, ..Self::clone(&policy.loaded)
+        })
     }
 }
 
@@ -194,19 +208,20 @@ impl Route {
         own::Route::from(self).exceptions()
     }
 
-    fn of(route: &own::Route) -> Option<Self> {
+    fn of(route: &own::Route, upstream: Arc<Upstream>) -> Option<Self> {
         let guard = match &route.guard {
             Some(guard) => Some(Guard::of(guard)?),
             None => None,
         };
-        Some(route!(route => Self { guard }))
+        Some(route!(route => Self { upstream, guard }))
     }
 }
 
-/// Without its policy, the settings that the released guard lacks have their defaults.
+/// Without its policy, the settings that the released types lack have their defaults.
 impl From<&Route> for own::Route {
     fn from(route: &Route) -> Self {
-        route!(route => Self { guard: route.guard.as_ref().map(|guard| guard.to_own(None)) })
+        let guard = route.guard.as_ref().map(|guard| guard.to_own(None));
+        route!(route => Self { upstream: route.upstream.to_own(None), guard })
     }
 }
 

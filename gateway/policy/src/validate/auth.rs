@@ -1,14 +1,14 @@
 //! Validates `[auth.NAME]`.
 
 use oncegate_config::error::Place;
-use oncegate_config::reader::{At, Field, Report};
+use oncegate_config::reader::{At, Report};
 
 use super::references::{References, path_in, resolve_path};
-use crate::auth::{ApiKeys, AuthMethod, Authenticator, ForwardAuth, Jwt, JwtKeys};
+use crate::auth::ApiKeys;
 use crate::document::auth::{
     ApiKeyDocument, AuthDocument, ForwardAuthDocument, JwtDocument, JwtKeysField, PrincipalField,
 };
-use crate::json::JsonPointer;
+use crate::authenticator::{AuthMethod, Authenticator, ForwardAuth, Jwt, JwtKeys, PrincipalSource};
 use crate::path;
 
 /// Returns `None` for an invalid authenticator, after reporting the error.
@@ -41,16 +41,6 @@ pub(super) fn authenticator(
     };
     let declared_in = place.file().unwrap_or_default();
     Some(Authenticator { name: name.to_owned(), proof, declared_in })
-}
-
-/// The JSON field that names the caller, for which the released [`ForwardAuth`] has no place.
-pub(super) fn principal_field(document: &AuthDocument) -> Option<JsonPointer> {
-    let Field::Given(forward) = &document.forward else { return None };
-    let Field::Given(principal) = &forward.value.principal else { return None };
-    match &principal.value {
-        PrincipalField::Json(pointer) => Some(pointer.clone()),
-        PrincipalField::Header(_) => None,
-    }
 }
 
 fn jwt(document: JwtDocument, references: &References, report: &Report) -> Option<Jwt> {
@@ -99,9 +89,8 @@ fn forward(
         path: path?,
         headers: document.headers.value.items.into_iter().map(|header| header.0).collect(),
         principal: match document.principal.value()? {
-            PrincipalField::Header(header) => header.0,
-            // The released `load` refuses this policy. The gateway reads `principal_field`.
-            PrincipalField::Json(_) => String::new(),
+            PrincipalField::Header(header) => PrincipalSource::Header(header.0),
+            PrincipalField::Json(pointer) => PrincipalSource::Json(pointer),
         },
         raw_path: document.raw_path.value,
         timeout: document.timeout.value,

@@ -10,7 +10,7 @@ use oncegate_config::format::Toml;
 use oncegate_config::reader::{At, Field, Node, Report};
 
 use super::references::References;
-use crate::auth::AuthMethod;
+use crate::authenticator::AuthMethod;
 use crate::contract::{Contract, PRESETS};
 use crate::document::contract::{ContractDocument, ContractField, EchoHeader, HEADERS_MAX, Preset};
 use crate::document::route::{RouteDocument, ScopeField};

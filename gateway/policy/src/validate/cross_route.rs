@@ -7,13 +7,13 @@ use oncegate_config::reader::{At, Report};
 use oncegate_core::Operation;
 
 use super::references::{Defined, References};
-use crate::auth::{AuthMethod, Authenticator, JwtKeys};
+use crate::authenticator::{AuthMethod, Authenticator, JwtKeys};
 use crate::guard::Guard;
 use crate::key_rule::Overlap;
 use crate::matcher::{Matcher, RouteMatch};
 use crate::policy_set::Route;
 use crate::route_index::RouteIndex;
-use crate::upstream::Upstream;
+use crate::upstream_settings::Upstream;
 
 /// The valid parts of a route, for the checks across routes.
 pub(super) struct CheckedRoute {

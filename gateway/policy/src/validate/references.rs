@@ -7,13 +7,12 @@ use std::sync::Arc;
 use oncegate_config::error::Place;
 use oncegate_config::reader::{At, Field, Report};
 
-use crate::auth::{AuthMethod, Authenticator};
+use crate::authenticator::Authenticator;
 use crate::document::route::ScopeField;
-use crate::json::JsonPointer;
 use crate::key_rule::ScopeSource;
 use crate::plugin::PluginSpec;
 use crate::settings::Secrets;
-use crate::upstream::Upstream;
+use crate::upstream_settings::Upstream;
 
 /// Definitions by name. An invalid one is `None`, and its name still counts as defined.
 pub(super) type Defined<T> = BTreeMap<String, (Place, Option<T>)>;
@@ -22,8 +21,6 @@ pub(super) type Defined<T> = BTreeMap<String, (Place, Option<T>)>;
 pub(super) struct References {
     pub(super) upstreams: Defined<Arc<Upstream>>,
     pub(super) auths: Defined<Authenticator>,
-    /// By the name of a forward authenticator that reads JSON.
-    pub(super) principal_fields: BTreeMap<String, JsonPointer>,
     pub(super) plugins: Defined<PluginSpec>,
     /// `None` if `[secrets]` is invalid or was not loaded.
     pub(super) secrets: Option<Secrets>,
@@ -68,20 +65,7 @@ impl References {
             ScopeField::Auth(name) => {
                 let name = At { value: name, place: place.clone() };
                 let found = self.find("authenticator", &name, &self.auths, report)?;
-                let of = match (&found.proof, self.principal_fields.get(&name.value)) {
-                    // Part of the identity. It has the path, because `/id` of two endpoints may be
-                    // a user and an account.
-                    (AuthMethod::Forward(forward), Some(field)) => {
-                        format!(
-                            "field {} of {}{}",
-                            field.as_str(),
-                            forward.upstream.name,
-                            forward.path
-                        )
-                    }
-                    (method, _) => method.principal(),
-                };
-                ScopeSource::Principal { auth: name.value, of }
+                ScopeSource::Principal { auth: name.value, of: found.proof.principal() }
             }
         };
         Some(At { value, place })

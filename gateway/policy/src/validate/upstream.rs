@@ -1,6 +1,6 @@
 //! Validates `[upstream.NAME]`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use oncegate_config::bounded::{self, DOCUMENT_BYTES_MAX};
@@ -8,10 +8,10 @@ use oncegate_config::error::Place;
 use oncegate_config::reader::{At, List, Report};
 
 use super::references::{References, resolve_path};
-use crate::auth::{AuthMethod, Authenticator};
 use crate::document::upstream::{HealthDocument, UpstreamDocument};
-use crate::upstream::{CaFile, Endpoint, HealthCheck, Upstream, UpstreamTls};
-use crate::upstream_options::UpstreamOptions;
+use crate::upstream_settings::Upstream;
+use crate::upstream::{CaFile, Endpoint, HealthCheck, UpstreamTls};
+use crate::authenticator::{AuthMethod, Authenticator, PrincipalSource};
 
 pub(super) fn check(
     name: &str,
@@ -42,6 +42,7 @@ pub(super) fn check(
         idle_timeout: document.idle_timeout.value,
         keepalive_timeout: document.keepalive_timeout.value,
         host: document.host.value().map(|host| host.0),
+        forwarded_headers: document.forwarded_headers.value,
         tries: document.tries.value,
         max_requests: document.max_requests.value,
         allow_addresses,
@@ -60,13 +61,12 @@ pub(super) fn check(
 /// apply its rules for another path. An endpoint such as `userinfo` has no such rules.
 pub(super) fn check_forward_auths(
     references: &References,
-    options: &BTreeMap<String, UpstreamOptions>,
     report: &Report,
 ) {
-    for (name, (place, auth)) in &references.auths {
+    for (place, auth) in references.auths.values() {
         if let Some(Authenticator { proof: AuthMethod::Forward(forward), .. }) = auth
-            && !references.principal_fields.contains_key(name)
-            && options.get(&forward.upstream.name).is_some_and(|one| !one.forwarded_headers)
+            && matches!(forward.principal, PrincipalSource::Header(_))
+            && !forward.upstream.forwarded_headers
         {
             let rule = format!(
                 "must not use upstream `{}`, which has forwarded_headers = false: the identity service needs `X-Forwarded-*` to know the request",

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use oncegate_policy::InFlight;
-use oncegate_policy::internal::{Overlap, PolicySet, upstream_options};
+use oncegate_policy::internal::{Overlap, PolicySet};
 
 use crate::support::{load_valid, policy_with, problems};
 
@@ -87,7 +87,7 @@ fn an_identity_service_must_get_the_forwarding_headers() {
     let provider =
         "[upstream.out]\nendpoints = ['http://127.0.0.1:9002']\nforwarded_headers = false";
     let policy = valid(provider);
-    let is_told = |name| upstream_options(&policy, name).forwarded_headers;
+    let is_told = |name: &str| policy.upstreams[name].forwarded_headers;
     assert_eq!([is_told("u"), is_told("out")], [true, false]);
     let auth = "[auth.a]\nforward = { upstream = 'out', path = '/who', principal = 'X-User' }";
     assert_refused(

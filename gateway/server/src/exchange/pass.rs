@@ -10,8 +10,10 @@ use axum::body::Body;
 use http::request::Parts;
 use http::{HeaderValue, Method, Response, header};
 use hyper::body::Body as _;
+use oncegate_http::internal::send_stream;
 use oncegate_http::upstream::{CallError, LeaseRanOut, LossCause, ResponseBody};
-use oncegate_policy::{Protocol as HttpVersion, Upstream};
+use oncegate_policy::internal::Upstream;
+use oncegate_policy::Protocol as HttpVersion;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
@@ -62,7 +64,7 @@ async fn stream(
     let traced = context.telemetry.start_upstream_span(&mut parts);
     let sent = {
         let timeout = pin!(activity.idle_for(context.route.upstream_timeout));
-        client.send_stream(upstream, &parts, body, timeout).await
+        send_stream(client, upstream, &parts, body, timeout).await
     };
     UpstreamSpan::end(traced, &sent);
     if let Some(write) = watched {

@@ -22,9 +22,8 @@ use http::HeaderValue;
 use http::request::Parts;
 use oncegate_http::Peer;
 use oncegate_http::upstream::UpstreamClient;
-use oncegate_policy::JsonPointer;
-use oncegate_policy::auth::{self as policy, AuthMethod};
-use oncegate_policy::internal::{PolicySet, principal_field};
+use oncegate_policy::auth::CertificateName;
+use oncegate_policy::internal::{self as policy, AuthMethod};
 
 use crate::base::problem::Problem;
 
@@ -37,24 +36,22 @@ enum Check {
     Jwt(jwt::Tokens),
     ApiKey(api_keys::ApiKeys),
     ClientCertificate,
-    /// With the field that names the caller, if the service answers with JSON.
-    Forward(policy::ForwardAuth, Option<JsonPointer>),
+    Forward(policy::ForwardAuth),
 }
 
 impl Authenticator {
     /// Reads its files. The error completes a sentence that begins with the authenticator's name.
     pub(crate) async fn load(
         rule: &policy::Authenticator,
-        all: &PolicySet,
     ) -> Result<Self, String> {
         let check = match &rule.proof {
             AuthMethod::Jwt(jwt) => Check::Jwt(jwt::Tokens::load(jwt).await?),
             AuthMethod::ApiKey(keys) => Check::ApiKey(api_keys::ApiKeys::load(keys).await?),
-            AuthMethod::ClientCertificate(policy::CertificateName::Subject) => {
+            AuthMethod::ClientCertificate(CertificateName::Subject) => {
                 Check::ClientCertificate
             }
             AuthMethod::Forward(forward) => {
-                Check::Forward(forward.clone(), principal_field(all, &rule.name).cloned())
+                Check::Forward(forward.clone())
             }
         };
         Ok(Self { rule: rule.clone(), check })
@@ -109,8 +106,8 @@ impl Authenticator {
             Check::Jwt(tokens) => tokens.principal(&parts.headers, client).await,
             Check::ApiKey(keys) => keys.principal(&parts.headers),
             Check::ClientCertificate => subject(parts),
-            Check::Forward(forward, field) => {
-                forward::principal(forward, field.as_ref(), parts, client).await
+            Check::Forward(forward) => {
+                forward::principal(forward, parts, client).await
             }
         }
     }

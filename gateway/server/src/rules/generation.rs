@@ -8,7 +8,7 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use oncegate_config::bounded::COMPONENT_BYTES_MAX;
-use oncegate_http::upstream::check;
+use oncegate_http::internal::check;
 use oncegate_plugin_host::{Host, LoadError, Plugin, PluginSource, Wasi};
 use oncegate_policy::internal::{Component, Coverage, Guard, LoadedConfig, OptionalScope, PluginSpec, PolicySet, Route, reads_webhook_ids};
 use oncegate_policy::settings::{FormerFingerprintSecret, Secrets};
@@ -104,7 +104,7 @@ impl Generation {
         }));
         let mut auths = HashMap::new();
         for rule in loaded.policy.auths.values() {
-            match Authenticator::load(rule, &loaded.policy).await {
+            match Authenticator::load(rule).await {
                 Ok(auth) => {
                     auths.insert(rule.name.clone(), auth);
                 }

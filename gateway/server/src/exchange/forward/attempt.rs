@@ -5,6 +5,7 @@ use std::pin::{Pin, pin};
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Response, header};
+use oncegate_http::internal::send_buffered;
 use oncegate_core::UnknownReason;
 use oncegate_http::upstream::{CallError, LeaseEnd, LossCause, ResponseBody};
 use oncegate_policy::internal::Guard;
@@ -57,7 +58,7 @@ pub(crate) async fn send(
     offer_trailers(context, &mut parts.headers);
     let traced = context.telemetry.start_upstream_span(parts);
     let (client, upstream) = (&context.gateway.upstream, &context.route.upstream);
-    let sent = client.send_buffered(upstream, parts, body, timeout, lease).await;
+    let sent = send_buffered(client, upstream, parts, body, timeout, lease).await;
     UpstreamSpan::end(traced, &sent);
     sent
 }

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use oncegate_core::hex;
-use oncegate_policy::internal::{Component, Overlap, PluginSpec, ProfileFields, ProfileText, Profiled, Route, upstream_options};
-use oncegate_policy::{AuthMethod, RouteIndex};
+use oncegate_policy::internal::{AuthMethod, Component, Overlap, PluginSpec, ProfileFields, ProfileText, Profiled, Route};
+use oncegate_policy::RouteIndex;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -64,9 +64,7 @@ impl Profile {
         }
         for (name, upstream) in &policy.upstreams {
             profile.service.extend(upstream.endpoints.iter().map(ToString::to_string));
-            let mut part = Part::of(&**upstream);
-            part.add(&upstream_options(policy, name));
-            profile.parts.insert(format!("upstream `{name}`"), part);
+            profile.parts.insert(format!("upstream `{name}`"), Part::of(&**upstream));
         }
         for (name, spec) in &policy.plugins {
             profile.parts.insert(format!("plugin `{name}`"), Part::of_plugin(generation, spec));

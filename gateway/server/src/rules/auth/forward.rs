@@ -6,8 +6,7 @@ use http::request::Parts;
 use http::{HeaderName, HeaderValue, StatusCode, header};
 use oncegate_http::headers::host_of;
 use oncegate_http::upstream::UpstreamClient;
-use oncegate_policy::JsonPointer;
-use oncegate_policy::auth::ForwardAuth;
+use oncegate_policy::internal::{ForwardAuth, PrincipalSource};
 
 use super::request::{fetch, only_value};
 use super::userinfo;
@@ -15,13 +14,12 @@ use crate::base::problem::Problem;
 
 pub(super) async fn principal(
     rule: &ForwardAuth,
-    field: Option<&JsonPointer>,
     parts: &Parts,
     client: Option<&UpstreamClient>,
 ) -> Result<String, Problem> {
     let client = client.ok_or(Problem::AuthUnavailable)?;
     let mut sent = headers(rule, parts, &target(rule, parts)?);
-    if field.is_some() {
+    if matches!(rule.principal, PrincipalSource::Json(_)) {
         userinfo::add_headers(&mut sent, parts);
     }
     let answer = fetch(client, &rule.upstream, &rule.path, sent, rule.timeout).await;
@@ -30,7 +28,7 @@ pub(super) async fn principal(
         Problem::AuthUnavailable
     };
     let answer = answer.map_err(|cause| unavailable(&cause))?;
-    if let Some(field) = field.filter(|_| userinfo::describes_user(answer.status())) {
+    if let PrincipalSource::Json(field) = &rule.principal && userinfo::describes_user(answer.status()) {
         let user = userinfo::user(&answer, field).map_err(|cause| unavailable(&cause))?;
         return user.ok_or(Problem::Unauthenticated {
             why: "Nobody is signed in.",
@@ -39,7 +37,11 @@ pub(super) async fn principal(
     }
     match answer.status() {
         status if status.is_success() => {
-            let name = only_value(answer.headers(), &rule.principal).and_then(|v| v.to_str().ok());
+            let value = match &rule.principal {
+                PrincipalSource::Header(name) => only_value(answer.headers(), name),
+                PrincipalSource::Json(_) => None,
+            };
+            let name = value.and_then(|v| v.to_str().ok());
             name.map(str::to_owned).ok_or_else(|| unavailable("a yes without a name"))
         }
         StatusCode::UNAUTHORIZED => Err(Problem::Unauthenticated {

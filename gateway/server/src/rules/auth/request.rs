@@ -7,8 +7,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, Response};
 use http_body_util::{BodyExt, Limited};
+use oncegate_http::internal::send_buffered;
 use oncegate_http::errors::chain;
 use oncegate_http::upstream::{CallError, UpstreamClient};
+use oncegate_policy::internal::Upstream;
 use tokio::time::{Instant, sleep_until};
 
 const ANSWER_BYTES_MAX: usize = 256 << 10;
@@ -24,7 +26,7 @@ pub(super) fn only_value(
 /// Sends a GET to an upstream. The error is for the log.
 pub(super) async fn fetch(
     client: &UpstreamClient,
-    upstream: &Arc<oncegate_policy::Upstream>,
+    upstream: &Arc<Upstream>,
     path: &str,
     headers: impl IntoIterator<Item = (HeaderName, HeaderValue)>,
     within: Duration,
@@ -34,7 +36,7 @@ pub(super) async fn fetch(
     let (parts, ()) = request.into_parts();
     let deadline = Instant::now() + within;
     let timeout = pin!(sleep_until(deadline));
-    let sent = client.send_buffered(upstream, &parts, &Bytes::new(), timeout, None).await;
+    let sent = send_buffered(client, upstream, &parts, &Bytes::new(), timeout, None).await;
     let (head, body) = match sent {
         Ok(response) => response.into_parts(),
         Err(CallError::NeverSent(_, cause) | CallError::Ambiguous(_, cause)) => return Err(cause),

@@ -5,8 +5,8 @@ use std::collections::HashSet;
 
 use http::{HeaderMap, HeaderName, header};
 use oncegate_core::Key;
-use oncegate_policy::internal::Route;
-use oncegate_policy::{AuthMethod, Confidential, JsonPointer};
+use oncegate_policy::internal::{AuthMethod, Route};
+use oncegate_policy::{Confidential, JsonPointer};
 use serde_json::Value;
 use serde_json::value::RawValue;
 use sha2::{Digest, Sha256};
