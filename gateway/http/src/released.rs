@@ -67,3 +67,6 @@ impl UpstreamClient {
         })
     }
 }
+
+#[cfg(test)]
+mod tests;

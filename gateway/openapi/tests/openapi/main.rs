@@ -3,4 +3,5 @@
 mod additions;
 mod layout;
 mod reading;
+mod released;
 mod support;

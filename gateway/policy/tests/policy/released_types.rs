@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use oncegate_policy::{
-    Environment, FingerprintMode, OldRuleUse, PathRefusal, Source, StoreUrl, internal, load,
+    Component, ScopeSource, reads_webhook_ids, Environment, FingerprintMode, OldRuleUse, PathRefusal, Source, StoreUrl, internal, load,
     store_section,
 };
 use tempfile::TempDir;
@@ -16,6 +16,27 @@ use crate::support::policy_with;
 
 const OVERLAP: &str = "fingerprint = { mode = 'json', ignore = ['/at'], headers = ['X-Account'] }
 overlap = { until = '2099-01-01T00:00:00Z', fingerprint.mode = 'multipart' }";
+
+const DEFINITIONS: &str = "
+[upstream.out]
+endpoints = ['http://127.0.0.1:9002']
+forwarded_headers = false
+[auth.service]
+forward = { upstream = 'u', path = '/who', principal = 'X-User' }
+[auth.token]
+jwt = { keys = { upstream = 'out', path = '/keys' }, issuer = 'i', audience = 'a', algorithms = ['ES256'] }
+[plugin.remote]
+component = 'https://plugins.example/a.wasm'
+[plugin.hook]
+component = 'builtin:webhook-id'
+config = { style = 'stripe' }
+[[route]]
+operation = 'order'
+match = { methods = ['POST'], path = '/order' }
+upstream = 'out'
+key = ['k']
+scope = { header = 'X-Key', cookie = 'sid' }
+overlap = { until = '2099-01-01T00:00:00Z', scope = { auth = 'service' } }";
 
 fn written(lines: &str) -> (Source, TempDir) {
     let directory = tempfile::tempdir().expect("a directory");
@@ -28,6 +49,7 @@ fn written(lines: &str) -> (Source, TempDir) {
 fn a_released_configuration_keeps_the_settings_that_it_has_no_field_for() {
     for lines in [
         OVERLAP,
+        DEFINITIONS,
         "receipts = true\n[store]\nurl = 'redis://cache:6379'",
         "only_consecutive = true\nkeep_undelivered = '10m'\nscope_fallback = 'X-Other'",
     ] {
@@ -36,6 +58,9 @@ fn a_released_configuration_keeps_the_settings_that_it_has_no_field_for() {
         let converted = internal::LoadedConfig::from(&load(&source).expect("valid"));
         assert_eq!(converted.settings, own.settings);
         assert_eq!(converted.policy.routes, own.policy.routes);
+        assert_eq!(converted.policy.upstreams, own.policy.upstreams);
+        assert_eq!(converted.policy.auths, own.policy.auths);
+        assert_eq!(converted.policy.plugins, own.policy.plugins);
     }
 }
 
@@ -106,4 +131,32 @@ fn the_released_loaders_refuse_a_mode_that_their_types_cannot_express() {
             assert_eq!(names_mode, is_refused.then_some(true), "{lines}");
         }
     }
+}
+
+#[test]
+fn cookies_downloads_and_principals_keep_their_released_form() {
+    let (source, _directory) = written(DEFINITIONS);
+    let policy = load(&source).expect("valid").policy;
+    let guard = policy.routes[1].guard.as_ref().expect("a guard");
+    assert_eq!(guard.scope, ScopeSource::Header("x-key;sid".to_owned()));
+    assert_eq!(guard.auths().collect::<Vec<_>>(), ["service"]);
+    assert!(Arc::ptr_eq(&policy.routes[1].upstream, &policy.upstreams["out"]));
+
+    let address = "https://plugins.example/a.wasm";
+    assert_eq!(policy.plugins["remote"].component, Component::File(address.into()));
+    assert_eq!(policy.plugins["remote"].component.address(), Some(address));
+    assert_eq!(["hook", "k"].map(|name| reads_webhook_ids(&policy.plugins[name])), [true, false]);
+    assert_eq!(policy.auths["service"].proof.principal(), "header x-user of u");
+}
+
+#[test]
+fn a_principal_in_json_keeps_its_stored_texts_and_has_no_released_form() {
+    let (source, _directory) = written(&DEFINITIONS.replace("X-User", "json:/id"));
+    let policy = internal::load(&source).expect("valid").policy;
+    let method = &policy.auths["service"].proof;
+    assert_eq!(method.principal(), "field /id of u/who");
+    let internal::AuthMethod::Forward(forward) = method else { panic!("{method:?}") };
+    assert_eq!(internal::ProfileText::profile_text(&forward.principal), r#""""#);
+    let problems = load(&source).expect_err("refused").to_string();
+    assert!(problems.contains("auth.service.forward.principal: is a JSON field"), "{problems}");
 }
