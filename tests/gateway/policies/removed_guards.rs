@@ -114,6 +114,15 @@ async fn the_command_and_the_signal_remove_a_guard_at_once_and_name_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn status_names_a_removed_guard_once() {
+    let world = guarded_world().await;
+    save_and_see_it_wait(&world.gateway, unguarded(&world.upstream)).await;
+    assert_eq!(command(&world.gateway, &["reload"], &["--by", "test"]).code, Some(0));
+    let status = command(&world.gateway, &["status"], &[]).out;
+    assert_eq!(status.matches(NAMED).count(), 1, "{status}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn shadow_mode_applies_at_once() {
     let world = World::payments(StoreKind::Embedded).await;
     let shadow = Policy::payments_with(&world.upstream, "mode", "\"shadow\"");

@@ -1,6 +1,7 @@
 //! `oncegate status`, `reload` and `drain`: show a running gateway and its fleet, reload its policies, and
 //! stop it as SIGTERM does, where no signal can be sent.
 
+use std::collections::HashSet;
 use std::io::Write;
 
 use clap::Args;
@@ -46,7 +47,7 @@ pub(super) async fn show(admin: AdminClient) -> Result<(), Failure> {
 
 pub(super) async fn reload(call: AuditedCall) -> Result<(), Failure> {
     let response = call.post("/reload").await?;
-    call.admin.print(&response, |out| print_reload(out, &response))
+    call.admin.print(&response, |out| print_reload(out, &response, &[]))
 }
 
 pub(super) async fn drain(call: AuditedCall) -> Result<(), Failure> {
@@ -93,7 +94,7 @@ fn print(out: &mut dyn Write, status: &Value) -> std::io::Result<()> {
     let (number, since) = (text(&status["generation"]), text(&status["since"]));
     writeln!(out, "policies     generation {number}, since {since}")?;
     if !status["last_reload"].is_null() {
-        print_reload(out, &status["last_reload"])?;
+        print_reload(out, &status["last_reload"], list(&status["route_warnings"]))?;
     }
     print_fleet(out, &status["fleet"])?;
     for route in list(&status["routes"]) {
@@ -156,7 +157,8 @@ fn print_fleet(out: &mut dyn Write, fleet: &Value) -> std::io::Result<()> {
     Ok(())
 }
 
-fn print_reload(out: &mut dyn Write, reload: &Value) -> std::io::Result<()> {
+/// Leaves out the notes that repeat a route warning of `printed`.
+fn print_reload(out: &mut dyn Write, reload: &Value, printed: &[Value]) -> std::io::Result<()> {
     let at = text(&reload["at"]);
     match reload["ok"] == true {
         true => writeln!(out, "reload       {at}: applied, generation {}", reload["generation"])?,
@@ -171,5 +173,8 @@ fn print_reload(out: &mut dyn Write, reload: &Value) -> std::io::Result<()> {
     for section in list(&reload["needs_restart"]) {
         writeln!(out, "             [{}] needs a restart", text(section))?;
     }
-    list(&reload["notes"]).iter().try_for_each(|note| writeln!(out, "             {}", text(note)))
+    let as_note = |it: &Value| format!("route `{}`: {}", text(&it["operation"]), text(&it["detail"]));
+    let printed: HashSet<String> = printed.iter().map(as_note).collect();
+    let mut notes = list(&reload["notes"]).iter().map(text).filter(|note| !printed.contains(note));
+    notes.try_for_each(|note| writeln!(out, "             {note}"))
 }
