@@ -23,23 +23,23 @@ pub fn check(upstream: &Upstream) -> Result<(), String> {
 
 /// [`UpstreamClient::send_buffered`] for the product's own type of upstream.
 pub async fn send_buffered(
-        client: &UpstreamClient,
-        upstream: &Arc<Upstream>,
-        parts: &Parts,
-        body: &Bytes,
-        deadline: Pin<&mut impl Future<Output = ()>>,
-        lease: Option<&LeaseEnd>,
-    ) -> Result<Response<ResponseBody>, CallError> {
+    client: &UpstreamClient,
+    upstream: &Arc<Upstream>,
+    parts: &Parts,
+    body: &Bytes,
+    deadline: Pin<&mut impl Future<Output = ()>>,
+    lease: Option<&LeaseEnd>,
+) -> Result<Response<ResponseBody>, CallError> {
     client.call_buffered(upstream, parts, body, deadline, lease).await
 }
 
 /// [`UpstreamClient::send_stream`] for the product's own type of upstream.
 pub async fn send_stream(
-        client: &UpstreamClient,
-        upstream: &Arc<Upstream>,
-        parts: &Parts,
-        body: Body,
-        deadline: Pin<&mut impl Future<Output = ()>>,
-    ) -> Result<Response<ResponseBody>, CallError> {
+    client: &UpstreamClient,
+    upstream: &Arc<Upstream>,
+    parts: &Parts,
+    body: Body,
+    deadline: Pin<&mut impl Future<Output = ()>>,
+) -> Result<Response<ResponseBody>, CallError> {
     client.call_stream(upstream, parts, body, deadline).await
 }

@@ -59,12 +59,17 @@ impl UpstreamClient {
     /// Adds `forwarded_headers` from the adopted policies. A request that began before a reload must not
     /// fall back to the default.
     fn own_upstream(&self, upstream: &Arc<Upstream>) -> Arc<own::Upstream> {
-        let with = |forwarded_headers| own::Upstream { forwarded_headers, ..own::Upstream::from(&**upstream) };
+        let with = |forwarded_headers| own::Upstream {
+            forwarded_headers,
+            ..own::Upstream::from(&**upstream)
+        };
         let current = self.current(&upstream.name);
-        current.filter(|current| **current == with(current.forwarded_headers)).unwrap_or_else(|| {
-            let known = self.without_forwarding.lock();
-            Arc::new(with(known.iter().all(|one| one.as_ptr() != Arc::as_ptr(upstream))))
-        })
+        current.filter(|current| **current == with(current.forwarded_headers)).unwrap_or_else(
+            || {
+                let known = self.without_forwarding.lock();
+                Arc::new(with(known.iter().all(|one| one.as_ptr() != Arc::as_ptr(upstream))))
+            },
+        )
     }
 }
 

@@ -37,9 +37,9 @@ use axum::body::Body;
 use bytes::Bytes;
 use http::Response;
 use http::request::Parts;
+use oncegate_policy::Balance;
 use oncegate_policy::internal::{PolicySet, Upstream};
 use oncegate_policy::settle::Proof;
-use oncegate_policy::Balance;
 use parking_lot::{Mutex, RwLock};
 
 use self::connect::ConnectError;
@@ -233,13 +233,9 @@ struct Endpoints {
 }
 
 impl Endpoints {
-    fn new(
-        upstream: &Upstream,
-        dial: Option<&Dial>,
-    ) -> Result<Self, String> {
+    fn new(upstream: &Upstream, dial: Option<&Dial>) -> Result<Self, String> {
         let tls = connect::tls_config(upstream)?;
-        let endpoint =
-            |config| Endpoint::new(upstream, config, tls.as_ref(), dial).map(Arc::new);
+        let endpoint = |config| Endpoint::new(upstream, config, tls.as_ref(), dial).map(Arc::new);
         let list = upstream.endpoints.iter().map(endpoint).collect::<Result<_, _>>()?;
         Ok(Self { list, balance: upstream.balance, turn: AtomicUsize::new(0) })
     }
@@ -453,8 +449,10 @@ mod tests {
                 dialed.send(()).expect("the test counts");
                 Err(std::io::ErrorKind::ConnectionRefused.into())
             }));
-            let target =
-                Arc::new(oncegate_policy::Upstream { tries, ..(*loaded.policy.routes[0].upstream).clone() });
+            let target = Arc::new(oncegate_policy::Upstream {
+                tries,
+                ..(*loaded.policy.routes[0].upstream).clone()
+            });
             let deadline = pin!(sleep(Duration::from_secs(5)));
             let sent = client.send_buffered(&target, &parts, &Bytes::new(), deadline, None).await;
             assert!(matches!(sent, Err(CallError::NeverSent(..))));

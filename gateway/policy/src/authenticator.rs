@@ -45,7 +45,9 @@ impl AuthMethod {
             Self::Forward(ForwardAuth { principal, upstream, path, .. }) => match principal {
                 PrincipalSource::Header(name) => format!("header {name} of {}", upstream.name),
                 // It has the path, because `/id` of two endpoints may be a user and an account.
-                PrincipalSource::Json(field) => format!("field {} of {}{path}", field.as_str(), upstream.name),
+                PrincipalSource::Json(field) => {
+                    format!("field {} of {}{path}", field.as_str(), upstream.name)
+                }
             },
         }
     }

@@ -10,9 +10,7 @@ use oncegate_config::error::Problems;
 
 use crate::matcher::RouteMatch;
 use crate::released::{functions, routes};
-use crate::{
-    address, auth, key_rule, probe, problem_form, route_index, settings, upstream,
-};
+use crate::{address, auth, key_rule, probe, problem_form, route_index, settings, upstream};
 
 #[deprecated(since = "0.3.0", note = "renamed to `AuthMethod`")]
 pub type Proof = auth::AuthMethod;

@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+pub use crate::authenticator::{
+    AuthMethod, Authenticator, ForwardAuth, Jwt, JwtKeys, PrincipalSource,
+};
 pub use crate::comparison::BodyComparison;
 pub use crate::content_key::derives_from_content;
 pub use crate::coverage::{Coverage, GuardedWrites, Handling, RouteOutline, parse_match};
 pub use crate::guard::{Guard, record_lifetime};
-pub use crate::authenticator::{AuthMethod, Authenticator, ForwardAuth, Jwt, JwtKeys, PrincipalSource};
 pub use crate::key_rule::{FingerprintRule, KeyRule, OldKeys, Overlap, ScopeSource};
 pub use crate::loader::{LoadedConfig, load, load_policy_set};
 pub use crate::optional_scope::OptionalScope;

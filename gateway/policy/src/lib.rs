@@ -100,6 +100,7 @@ pub use released::functions::{
     LoadedConfig, load, load_policy_set, quick, quick_with_edition, quick_with_limits,
     store_section,
 };
+pub use released::plugin::reads_webhook_ids;
 pub use released::policy::{
     BUILTINS, Component, FingerprintRule, FormerComponent, FormerVersion, Guard, InFlight,
     JsonPointer, KeyRule, MatchedRoute, MissingKey, Mode, OldKeys, OldRuleUse, OnPluginError,
@@ -116,7 +117,6 @@ pub use settings::{AccessLogFormat, PluginCache, ProblemSettings, Sealing, Setti
 pub use settle::{Delivery, Evidence, Meaning, RELEASED_BY_DEFAULT, SettleTable, StatusPattern};
 pub use stream::{ClientStreams, OnDisconnect, StreamSettings, StreamedAnswers};
 pub use upstream::{Balance, CaFile, Endpoint, HealthCheck, Protocol, Upstream, UpstreamTls};
-pub use released::plugin::reads_webhook_ids;
 pub use verify::{SignatureScheme, Verify};
 pub use watch::Watcher;
 

@@ -157,8 +157,7 @@ fn policy_set(
     mut watched: Vec<PathBuf>,
     report: Report,
 ) -> Result<PolicySet, Problems> {
-    let Definitions { upstreams, auths, plugins, routes } =
-        checked;
+    let Definitions { upstreams, auths, plugins, routes } = checked;
     watched.extend(files_of(&plugins, &auths));
     let authorities = upstreams.values().filter_map(|upstream| upstream.tls.ca.as_ref());
     watched.extend(authorities.map(|file| file.path.clone()));

@@ -6,8 +6,8 @@
 mod text;
 
 pub use self::text::ProfileText;
-use crate::authenticator::{ForwardAuth, Jwt};
 use crate::auth::ApiKeys;
+use crate::authenticator::{ForwardAuth, Jwt};
 use crate::guard::Guard;
 use crate::plugin::PluginSpec;
 use crate::policy_set::Route;

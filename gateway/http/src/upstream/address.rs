@@ -20,10 +20,7 @@ pub(super) struct Address {
 }
 
 impl Address {
-    pub(super) fn new(
-        upstream: &Upstream,
-        endpoint: &Endpoint,
-    ) -> Result<Self, String> {
+    pub(super) fn new(upstream: &Upstream, endpoint: &Endpoint) -> Result<Self, String> {
         let value = |host: &str| HeaderValue::from_str(host).map_err(|error| error.to_string());
         Ok(Self {
             protocol: upstream.protocol,

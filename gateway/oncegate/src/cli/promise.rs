@@ -1,6 +1,6 @@
 //! The two levels of the promise, as `check` and `explain` print them.
 
-use oncegate_policy::internal::{PolicySet, Route, ScopeSource, derives_from_content};
+use oncegate_policy::internal::{PolicySet, Route, derives_from_content};
 use oncegate_policy::{Exception, Mode, Segment};
 
 const AT_MOST_ONCE: &str = "at most once";

@@ -173,7 +173,8 @@ fn print_reload(out: &mut dyn Write, reload: &Value, printed: &[Value]) -> std::
     for section in list(&reload["needs_restart"]) {
         writeln!(out, "             [{}] needs a restart", text(section))?;
     }
-    let as_note = |it: &Value| format!("route `{}`: {}", text(&it["operation"]), text(&it["detail"]));
+    let as_note =
+        |it: &Value| format!("route `{}`: {}", text(&it["operation"]), text(&it["detail"]));
     let printed: HashSet<String> = printed.iter().map(as_note).collect();
     let mut notes = list(&reload["notes"]).iter().map(text).filter(|note| !printed.contains(note));
     notes.try_for_each(|note| writeln!(out, "             {note}"))

@@ -4,9 +4,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::auth::{ApiKeys, CertificateName, JwtAlgorithm};
 use super::upstream::Upstream;
-use crate::authenticator::{self as own, Authenticator as OwnAuthenticator, ForwardAuth as OwnForwardAuth, Jwt as OwnJwt, PrincipalSource};
+use crate::auth::{ApiKeys, CertificateName, JwtAlgorithm};
+use crate::authenticator::{
+    self as own, Authenticator as OwnAuthenticator, ForwardAuth as OwnForwardAuth, Jwt as OwnJwt,
+    PrincipalSource,
+};
 use crate::upstream_settings::Upstream as OwnUpstream;
 
 /// A named authenticator, `[auth.NAME]`.
@@ -99,11 +102,17 @@ common_fields! {
 
 impl Authenticator {
     /// `None` if the principal is a JSON field.
-    pub(super) fn of(auth: &OwnAuthenticator, convert: impl Fn(&OwnUpstream) -> Arc<Upstream>) -> Option<Self> {
+    pub(super) fn of(
+        auth: &OwnAuthenticator,
+        convert: impl Fn(&OwnUpstream) -> Arc<Upstream>,
+    ) -> Option<Self> {
         Some(authenticator!(auth => Self { proof: AuthMethod::of(&auth.proof, convert)? }))
     }
 
-    pub(super) fn to_own(&self, convert: impl Fn(&Upstream) -> Arc<OwnUpstream>) -> OwnAuthenticator {
+    pub(super) fn to_own(
+        &self,
+        convert: impl Fn(&Upstream) -> Arc<OwnUpstream>,
+    ) -> OwnAuthenticator {
         authenticator!(self => OwnAuthenticator { proof: self.proof.to_own(convert) })
     }
 }
@@ -115,12 +124,17 @@ impl AuthMethod {
         self.to_own(|upstream| upstream.to_own(None)).principal()
     }
 
-    fn of(method: &own::AuthMethod, convert: impl Fn(&OwnUpstream) -> Arc<Upstream>) -> Option<Self> {
+    fn of(
+        method: &own::AuthMethod,
+        convert: impl Fn(&OwnUpstream) -> Arc<Upstream>,
+    ) -> Option<Self> {
         Some(match method {
             own::AuthMethod::Jwt(jwt) => {
                 let keys = match jwt.keys.clone() {
                     own::JwtKeys::File(path) => JwtKeys::File(path),
-                    own::JwtKeys::Upstream { upstream, path } => JwtKeys::Upstream { upstream: convert(&upstream), path },
+                    own::JwtKeys::Upstream { upstream, path } => {
+                        JwtKeys::Upstream { upstream: convert(&upstream), path }
+                    }
                 };
                 Self::Jwt(jwt!(jwt => Jwt { keys }))
             }
@@ -142,16 +156,20 @@ impl AuthMethod {
             Self::Jwt(jwt) => {
                 let keys = match jwt.keys.clone() {
                     JwtKeys::File(path) => own::JwtKeys::File(path),
-                    JwtKeys::Upstream { upstream, path } => own::JwtKeys::Upstream { upstream: convert(&upstream), path },
+                    JwtKeys::Upstream { upstream, path } => {
+                        own::JwtKeys::Upstream { upstream: convert(&upstream), path }
+                    }
                 };
                 own::AuthMethod::Jwt(jwt!(jwt => OwnJwt { keys }))
             }
             Self::ApiKey(keys) => own::AuthMethod::ApiKey(keys.clone()),
             Self::ClientCertificate(name) => own::AuthMethod::ClientCertificate(*name),
-            Self::Forward(forward) => own::AuthMethod::Forward(forward!(forward => OwnForwardAuth {
-                upstream: convert(&forward.upstream),
-                principal: PrincipalSource::Header(forward.principal.clone()),
-            })),
+            Self::Forward(forward) => {
+                own::AuthMethod::Forward(forward!(forward => OwnForwardAuth {
+                    upstream: convert(&forward.upstream),
+                    principal: PrincipalSource::Header(forward.principal.clone()),
+                }))
+            }
         }
     }
 }

@@ -6,9 +6,9 @@ use http::HeaderName;
 use oncegate_core::OnUnknown;
 
 use super::key_rule::{FingerprintRule, Overlap};
+use super::scope::ScopeSource;
 use crate::guard::{Guard as OwnGuard, InFlight, MissingKey, Mode, OnPluginError, OnStoreError};
 use crate::headers::ReplayDrop;
-use super::scope::ScopeSource;
 use crate::probe::Probe;
 use crate::settle::SettleTable;
 use crate::stream::StreamSettings;

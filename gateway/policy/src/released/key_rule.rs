@@ -4,10 +4,10 @@ use std::time::SystemTime;
 
 use oncegate_core::Operation;
 
+use super::scope::ScopeSource;
 use crate::comparison::BodyComparison;
 use crate::json::JsonPointer;
 use crate::key_rule::{self as own, OldKeys as OwnOldKeys};
-use super::scope::ScopeSource;
 
 /// The settings that determine the identity and fingerprint of a request. Two routes with equal
 /// rules and equal plugins find each other's records.

@@ -8,9 +8,11 @@ use std::time::{Duration, SystemTime};
 use oncegate_config::error::{Problem, Problems, Warning};
 use oncegate_core::Operation;
 
+use super::auth::Authenticator;
 use super::guard::Guard;
 use super::key_rule::{KeyRule, OldKeys, Overlap};
-use super::auth::Authenticator;
+use super::plugin::PluginSpec;
+use super::upstream::Upstream;
 use crate::contract::Contract;
 use crate::edition::Editions;
 use crate::exceptions::Exception;
@@ -19,11 +21,9 @@ use crate::key_rule::OldRuleUse;
 use crate::matcher::RouteMatch;
 use crate::method::SAFE_METHODS;
 use crate::path::AmbiguousPaths;
-use super::plugin::PluginSpec;
 use crate::policy_set as own;
 use crate::problem_form::ProblemForm;
 use crate::resolve::{Found, PathRefusal, Resolved, Routed, Routing};
-use super::upstream::Upstream;
 use crate::upstream_settings::Upstream as OwnUpstream;
 
 /// The routes, upstreams, authenticators and plugins of one generation.
@@ -146,7 +146,10 @@ impl PolicySet {
         for (name, auth) in &loaded.auths {
             match Authenticator::of(auth, upstream) {
                 Some(auth) => drop(auths.insert(name.clone(), auth)),
-                None => problems.push(not_expressible(format!("auth.{name}.forward.principal"), "is a JSON field")),
+                None => problems.push(not_expressible(
+                    format!("auth.{name}.forward.principal"),
+                    "is a JSON field",
+                )),
             }
         }
         let plugins = map_values(&loaded.plugins, PluginSpec::of);

@@ -57,7 +57,9 @@ impl ScopeSource {
         match scope.clone() {
             own::ScopeSource::Principal { auth, of } => Self::Principal { auth, of },
             own::ScopeSource::Header(name) => Self::Header(name),
-            own::ScopeSource::Cookie { header, cookie } => Self::with_cookie(header.as_deref(), &cookie),
+            own::ScopeSource::Cookie { header, cookie } => {
+                Self::with_cookie(header.as_deref(), &cookie)
+            }
             own::ScopeSource::Shared => Self::Shared,
         }
     }

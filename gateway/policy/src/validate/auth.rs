@@ -5,10 +5,10 @@ use oncegate_config::reader::{At, Report};
 
 use super::references::{References, path_in, resolve_path};
 use crate::auth::ApiKeys;
+use crate::authenticator::{AuthMethod, Authenticator, ForwardAuth, Jwt, JwtKeys, PrincipalSource};
 use crate::document::auth::{
     ApiKeyDocument, AuthDocument, ForwardAuthDocument, JwtDocument, JwtKeysField, PrincipalField,
 };
-use crate::authenticator::{AuthMethod, Authenticator, ForwardAuth, Jwt, JwtKeys, PrincipalSource};
 use crate::path;
 
 /// Returns `None` for an invalid authenticator, after reporting the error.

@@ -71,7 +71,9 @@ fn same_keys_as_error(
                  other keys",
             );
         }
-        (Component::File(_) | Component::Download(_), FormerComponent::Sha256(digest)) => Some(*digest) == sha256,
+        (Component::File(_) | Component::Download(_), FormerComponent::Sha256(digest)) => {
+            Some(*digest) == sha256
+        }
         (Component::Builtin(name), FormerComponent::Builtin(former)) => name == former,
         (Component::File(_) | Component::Download(_), FormerComponent::Builtin(_))
         | (Component::Builtin(_), FormerComponent::Sha256(_)) => false,

@@ -59,9 +59,7 @@ impl References {
         let value = match field {
             ScopeField::Shared => ScopeSource::Shared,
             ScopeField::Header(name) => ScopeSource::Header(name),
-            ScopeField::Cookie { header, cookie } => {
-                ScopeSource::Cookie { header, cookie }
-            }
+            ScopeField::Cookie { header, cookie } => ScopeSource::Cookie { header, cookie },
             ScopeField::Auth(name) => {
                 let name = At { value: name, place: place.clone() };
                 let found = self.find("authenticator", &name, &self.auths, report)?;

@@ -8,10 +8,10 @@ use oncegate_config::error::Place;
 use oncegate_config::reader::{At, List, Report};
 
 use super::references::{References, resolve_path};
-use crate::document::upstream::{HealthDocument, UpstreamDocument};
-use crate::upstream_settings::Upstream;
-use crate::upstream::{CaFile, Endpoint, HealthCheck, UpstreamTls};
 use crate::authenticator::{AuthMethod, Authenticator, PrincipalSource};
+use crate::document::upstream::{HealthDocument, UpstreamDocument};
+use crate::upstream::{CaFile, Endpoint, HealthCheck, UpstreamTls};
+use crate::upstream_settings::Upstream;
 
 pub(super) fn check(
     name: &str,
@@ -59,10 +59,7 @@ pub(super) fn check(
 
 /// An identity service learns from `X-Forwarded-*` which request it decides on. Without them it would
 /// apply its rules for another path. An endpoint such as `userinfo` has no such rules.
-pub(super) fn check_forward_auths(
-    references: &References,
-    report: &Report,
-) {
+pub(super) fn check_forward_auths(references: &References, report: &Report) {
     for (place, auth) in references.auths.values() {
         if let Some(Authenticator { proof: AuthMethod::Forward(forward), .. }) = auth
             && matches!(forward.principal, PrincipalSource::Header(_))

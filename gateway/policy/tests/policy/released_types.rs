@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use oncegate_policy::{
-    Component, ScopeSource, reads_webhook_ids, Environment, FingerprintMode, OldRuleUse, PathRefusal, Source, StoreUrl, internal, load,
-    store_section,
+    Component, Environment, FingerprintMode, OldRuleUse, PathRefusal, ScopeSource, Source,
+    StoreUrl, internal, load, reads_webhook_ids, store_section,
 };
 use tempfile::TempDir;
 

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use oncegate_policy::internal::{BodyComparison, ScopeSource};
-use oncegate_policy::{InFlight, Meaning, MissingKey, Mode, OnPluginError, OnStoreError, OnUnknown};
+use oncegate_policy::{
+    InFlight, Meaning, MissingKey, Mode, OnPluginError, OnStoreError, OnUnknown,
+};
 
 use crate::support::{BASE, load_files, load_valid, policy_with, problems};
 

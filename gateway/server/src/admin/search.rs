@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use oncegate_core::{Identity, Record};
-use oncegate_policy::internal::Component;
-use oncegate_policy::internal::Route;
+use oncegate_policy::internal::{Component, Route};
 use oncegate_store::{Listing, ScanFilter};
 
 use super::rejection::{Rejection, failed};

@@ -52,8 +52,8 @@ fn problems(route: &Route, guard: &Guard, settings: &Settings) -> Vec<Problem> {
     use Problem as P;
     let retry_after = Duration::from_secs(1);
     let authenticates = guard.scope.auth().is_some();
-    let needs_scope =
-        matches!(guard.scope, ScopeSource::Header(_) | ScopeSource::Cookie { .. }) && !guard.forwards_without_scope();
+    let needs_scope = matches!(guard.scope, ScopeSource::Header(_) | ScopeSource::Cookie { .. })
+        && !guard.forwards_without_scope();
     let limits_keys = settings.overload.new_keys_per_second > 0 || settings.overload.live_keys > 0;
     let is_repeatable = route.contract.as_ref().is_some_and(|contract| contract.repeatability);
     [

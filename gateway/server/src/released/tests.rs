@@ -8,7 +8,10 @@ use bytes::Bytes;
 use oncegate_policy::{Environment, LoadedConfig, Quick, ScopeSource, Source, load, quick};
 
 use crate::explain::{KeyResult, explain};
-use crate::{App, EarlierKeys, Generation, epoch, open_side, plugin_host, plugin_host_or_cache, refusals, review_start};
+use crate::{
+    App, EarlierKeys, Generation, epoch, open_side, plugin_host, plugin_host_or_cache, refusals,
+    review_start,
+};
 
 /// A policy whose route has these lines, with free ports and a store in `directory`.
 fn loaded_with(directory: &Path, lines: &str) -> LoadedConfig {
@@ -59,8 +62,10 @@ async fn a_released_generation_explains_a_request_with_its_released_route() {
 #[tokio::test]
 async fn released_generations_are_compared() {
     let directory = tempfile::tempdir().expect("a directory");
-    let lines = "scope.cookie = 'sid'\noverlap = { until = '2099-01-01T00:00:00Z', scope = 'shared' }";
-    let [before, after] = [lines, "scope.header = 'X-Key'"].map(|lines| loaded_with(directory.path(), lines));
+    let lines =
+        "scope.cookie = 'sid'\noverlap = { until = '2099-01-01T00:00:00Z', scope = 'shared' }";
+    let [before, after] =
+        [lines, "scope.header = 'X-Key'"].map(|lines| loaded_with(directory.path(), lines));
     let host = plugin_host_or_cache(&before.settings, || None).expect("a host");
     let before = Generation::build(1, &host, before).await.expect("a generation");
     let after = Generation::build(2, &host, after).await.expect("a generation");

@@ -41,18 +41,12 @@ enum Check {
 
 impl Authenticator {
     /// Reads its files. The error completes a sentence that begins with the authenticator's name.
-    pub(crate) async fn load(
-        rule: &policy::Authenticator,
-    ) -> Result<Self, String> {
+    pub(crate) async fn load(rule: &policy::Authenticator) -> Result<Self, String> {
         let check = match &rule.proof {
             AuthMethod::Jwt(jwt) => Check::Jwt(jwt::Tokens::load(jwt).await?),
             AuthMethod::ApiKey(keys) => Check::ApiKey(api_keys::ApiKeys::load(keys).await?),
-            AuthMethod::ClientCertificate(CertificateName::Subject) => {
-                Check::ClientCertificate
-            }
-            AuthMethod::Forward(forward) => {
-                Check::Forward(forward.clone())
-            }
+            AuthMethod::ClientCertificate(CertificateName::Subject) => Check::ClientCertificate,
+            AuthMethod::Forward(forward) => Check::Forward(forward.clone()),
         };
         Ok(Self { rule: rule.clone(), check })
     }
@@ -106,9 +100,7 @@ impl Authenticator {
             Check::Jwt(tokens) => tokens.principal(&parts.headers, client).await,
             Check::ApiKey(keys) => keys.principal(&parts.headers),
             Check::ClientCertificate => subject(parts),
-            Check::Forward(forward) => {
-                forward::principal(forward, parts, client).await
-            }
+            Check::Forward(forward) => forward::principal(forward, parts, client).await,
         }
     }
 }

@@ -19,8 +19,9 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use oncegate_core::hex;
-use oncegate_policy::internal::ScopeSource;
-use oncegate_policy::internal::{FingerprintRule, Guard, KeyRule, OldKeys, Overlap, Route};
+use oncegate_policy::internal::{
+    FingerprintRule, Guard, KeyRule, OldKeys, Overlap, Route, ScopeSource,
+};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 

@@ -10,7 +10,10 @@ use bytes::Bytes;
 use oncegate_config::bounded::COMPONENT_BYTES_MAX;
 use oncegate_http::internal::check;
 use oncegate_plugin_host::{Host, LoadError, Plugin, PluginSource, Wasi};
-use oncegate_policy::internal::{Component, Coverage, Guard, LoadedConfig, OptionalScope, PluginSpec, PolicySet, Route, reads_webhook_ids};
+use oncegate_policy::internal::{
+    Component, Coverage, Guard, LoadedConfig, OptionalScope, PluginSpec, PolicySet, Route,
+    reads_webhook_ids,
+};
 use oncegate_policy::settings::{FormerFingerprintSecret, Secrets};
 use oncegate_policy::{Problem, Problems, Recording};
 

@@ -8,8 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use oncegate_policy::Mode;
-use oncegate_policy::internal::AuthMethod;
-use oncegate_policy::internal::{Guard, PolicySet, Route};
+use oncegate_policy::internal::{AuthMethod, Guard, PolicySet, Route};
 use parking_lot::Mutex;
 
 use super::decision::Decision;

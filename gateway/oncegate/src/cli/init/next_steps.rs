@@ -6,9 +6,11 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
 use oncegate_config::terminal::print_stderr;
-use oncegate_policy::internal::{AuthMethod, Component, FirstPolicy, Guard, PolicySet, Route, needs_caller};
-use oncegate_policy::starter::Starter;
 use oncegate_policy::Mode;
+use oncegate_policy::internal::{
+    AuthMethod, Component, FirstPolicy, Guard, PolicySet, Route, needs_caller,
+};
+use oncegate_policy::starter::Starter;
 use serde_json::Value;
 
 use crate::cli::promise;

@@ -4,7 +4,9 @@ use std::collections::{BTreeSet, HashSet};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use oncegate_core::{Identity, OwnerToken, Record, State};
-use oncegate_policy::internal::{Component, KeyRule, Overlap, PluginSpec, PolicySet, Route, ScopeSource};
+use oncegate_policy::internal::{
+    Component, KeyRule, Overlap, PluginSpec, PolicySet, Route, ScopeSource,
+};
 use serde::Deserialize;
 use serde_json::Value;
 

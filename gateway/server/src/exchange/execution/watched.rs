@@ -13,8 +13,8 @@ use http::{HeaderMap, Method, Response, Uri};
 use http_body_util::BodyExt;
 use hyper::body::Body as HttpBody;
 use oncegate_http::upstream::CallError;
-use oncegate_policy::policy::SAFE_METHODS;
 use oncegate_policy::internal::ScopeSource;
+use oncegate_policy::policy::SAFE_METHODS;
 use oncegate_policy::{Meaning, OTHER_SAFE_METHODS, SettleTable};
 use parking_lot::Mutex;
 

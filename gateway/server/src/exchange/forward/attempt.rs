@@ -5,8 +5,8 @@ use std::pin::{Pin, pin};
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Response, header};
-use oncegate_http::internal::send_buffered;
 use oncegate_core::UnknownReason;
+use oncegate_http::internal::send_buffered;
 use oncegate_http::upstream::{CallError, LeaseEnd, LossCause, ResponseBody};
 use oncegate_policy::internal::Guard;
 use oncegate_policy::{Protocol as HttpVersion, StreamedAnswers};

@@ -139,7 +139,8 @@ impl CorsRequest {
         let found = find_route(&generation.policy, &host, &mut parts).ok()??;
         let (upstream, nothing) = (&found.route.upstream, Bytes::new());
         let timeout = pin!(sleep_until(deadline));
-        let sent = send_buffered(&gateway.upstream, upstream, &parts, &nothing, timeout, None).await;
+        let sent =
+            send_buffered(&gateway.upstream, upstream, &parts, &nothing, timeout, None).await;
         // A 5xx probably comes from a proxy, and says nothing about the origin.
         let answer = sent.ok().filter(|answer| !answer.status().is_server_error())?;
         let grant = CorsGrant::of(answer.headers(), &self.origin);

@@ -5,12 +5,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri, header};
-use oncegate_http::internal::send_buffered;
 use oncegate_core::{Fence, Resolution};
+use oncegate_http::internal::send_buffered;
 use oncegate_http::upstream::CallError;
 use oncegate_plugin_host::{self as plugin_host, Plugin};
 use oncegate_policy::internal::ScopeSource;
-use oncegate_policy::{Piece, Probe, ProbeAnswer, ProbeHeader, ProbeRule, ProbeRules, ProbeSource, ProbeValue, Template, is_probe_failure};
+use oncegate_policy::{
+    Piece, Probe, ProbeAnswer, ProbeHeader, ProbeRule, ProbeRules, ProbeSource, ProbeValue,
+    Template, is_probe_failure,
+};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::time::{Instant, sleep_until};
 

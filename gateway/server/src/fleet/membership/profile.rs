@@ -6,8 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use oncegate_core::hex;
-use oncegate_policy::internal::{AuthMethod, Component, Overlap, PluginSpec, ProfileFields, ProfileText, Profiled, Route};
 use oncegate_policy::RouteIndex;
+use oncegate_policy::internal::{
+    AuthMethod, Component, Overlap, PluginSpec, ProfileFields, ProfileText, Profiled, Route,
+};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 

@@ -5,8 +5,7 @@
 
 use std::sync::Arc;
 
-use oncegate_policy::internal::Upstream;
-use oncegate_policy::internal::split_url;
+use oncegate_policy::internal::{Upstream, split_url};
 use oncegate_policy::upstream::Endpoint;
 use serde::Deserialize;
 

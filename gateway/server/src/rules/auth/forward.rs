@@ -28,7 +28,9 @@ pub(super) async fn principal(
         Problem::AuthUnavailable
     };
     let answer = answer.map_err(|cause| unavailable(&cause))?;
-    if let PrincipalSource::Json(field) = &rule.principal && userinfo::describes_user(answer.status()) {
+    if let PrincipalSource::Json(field) = &rule.principal
+        && userinfo::describes_user(answer.status())
+    {
         let user = userinfo::user(&answer, field).map_err(|cause| unavailable(&cause))?;
         return user.ok_or(Problem::Unauthenticated {
             why: "Nobody is signed in.",

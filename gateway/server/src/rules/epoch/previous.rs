@@ -3,7 +3,9 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::{Duration, SystemTime};
 
-use oncegate_policy::internal::{FingerprintRule, Guard, PolicySet, Route, ScopeSource, record_lifetime};
+use oncegate_policy::internal::{
+    FingerprintRule, Guard, PolicySet, Route, ScopeSource, record_lifetime,
+};
 use oncegate_policy::matcher::Matcher;
 use oncegate_policy::{RouteIndex, RouteMatch};
 use serde::{Deserialize, Serialize};

@@ -9,7 +9,10 @@ use std::collections::HashSet;
 use std::time::{Duration, SystemTime};
 
 use oncegate_core::hex;
-use oncegate_policy::internal::{Component, Coverage, Guard, Overlap, Route, RouteOutline, longest_record_lifetime, record_lifetime};
+use oncegate_policy::internal::{
+    Component, Coverage, Guard, Overlap, Route, RouteOutline, longest_record_lifetime,
+    record_lifetime,
+};
 use oncegate_policy::{Mode, PathPattern, RouteMatch};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -192,7 +195,8 @@ impl StoredRules {
         let gone = self.plugin_secrets.split(", ").filter(|mark| !marks.contains(mark));
         let gone: Vec<&str> = gone.filter_map(|mark| Some(mark.split_once(' ')?.0)).collect();
         let mut plugins = after.policy.plugins.values();
-        let from_file = plugins.any(|plugin| matches!(plugin.component, Component::File(_) | Component::Download(_)));
+        let from_file = plugins
+            .any(|plugin| matches!(plugin.component, Component::File(_) | Component::Download(_)));
         if !gone.is_empty() && from_file {
             notes.push(format!(
                 "secrets that plugins may use are others than before ({}): a plugin that makes keys \

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use http::{HeaderName, Method};
-use oncegate_policy::internal::ScopeSource;
-use oncegate_policy::internal::Route;
+use oncegate_policy::internal::{Route, ScopeSource};
 use oncegate_policy::matcher::Segment;
 use parking_lot::Mutex;
 
@@ -118,7 +117,10 @@ impl MissedRetry<'_> {
                 "The caller changed between the attempts. Let `[auth.{auth}]` name the caller by a value \
                  that stays the same, such as the claim `sub`."
             ),
-            (RetryCause::OtherCaller, ScopeSource::Header(_) | ScopeSource::Cookie { .. } | ScopeSource::Shared) => format!(
+            (
+                RetryCause::OtherCaller,
+                ScopeSource::Header(_) | ScopeSource::Cookie { .. } | ScopeSource::Shared,
+            ) => format!(
                 "The caller changed between the attempts: the {scope} had another value, as after the \
                  refresh of a token. Use a `scope` that stays the same, such as `scope = {{ auth = \"NAME\" }}`, \
                  which `oncegate init --caller jwt` writes."

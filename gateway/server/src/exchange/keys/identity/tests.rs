@@ -6,7 +6,9 @@ use std::sync::Arc;
 use http::HeaderName;
 use oncegate_core::{Fingerprint, Key, hex};
 use oncegate_plugin_host::{self as plugin_host, KeySource, Part, Tracking};
-use oncegate_policy::internal::{BodyComparison, FingerprintRule, KeyRule, LoadedConfig, ScopeSource};
+use oncegate_policy::internal::{
+    BodyComparison, FingerprintRule, KeyRule, LoadedConfig, ScopeSource,
+};
 use oncegate_policy::{Environment, JsonPointer, Quick};
 
 use super::*;

@@ -5,8 +5,7 @@ use std::time::SystemTime;
 
 use oncegate_core::{Identity, Key};
 use oncegate_plugin_host::{self as plugin_host, KeySource, Tracking};
-use oncegate_policy::internal::ScopeSource;
-use oncegate_policy::internal::{KeyRule, Route};
+use oncegate_policy::internal::{KeyRule, Route, ScopeSource};
 
 use super::candidates::identities;
 use super::outputs::{RuleOutput, Source};
@@ -91,10 +90,13 @@ fn views_with_scope(
         (ScopeSource::Shared, Some(_)) => {
             Err("be left out: all callers of this operation share one scope".to_owned())
         }
-        (ScopeSource::Principal { of, .. }, None) => Err(format!("be the {of} that came with the key")),
-        (ScopeSource::Principal { .. }, Some(name)) => {
-            Ok(vec![plugin_host::Request { principal: Some(name.to_owned()), ..Default::default() }])
+        (ScopeSource::Principal { of, .. }, None) => {
+            Err(format!("be the {of} that came with the key"))
         }
+        (ScopeSource::Principal { .. }, Some(name)) => Ok(vec![plugin_host::Request {
+            principal: Some(name.to_owned()),
+            ..Default::default()
+        }]),
         (ScopeSource::Header(name), None) => {
             Err(format!("be the value of the {name} header that came with the key"))
         }
@@ -116,7 +118,8 @@ fn views_with_scope(
 
 /// A request that has nothing but this header.
 fn view_with_header(name: &str, value: &str) -> Result<plugin_host::Request, String> {
-    let (Ok(name), Ok(value)) = (name.parse::<http::HeaderName>(), http::HeaderValue::from_str(value))
+    let (Ok(name), Ok(value)) =
+        (name.parse::<http::HeaderName>(), http::HeaderValue::from_str(value))
     else {
         return Err("be the value of a header".to_owned());
     };
