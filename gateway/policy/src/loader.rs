@@ -157,8 +157,7 @@ fn policy_set(
     mut watched: Vec<PathBuf>,
     report: Report,
 ) -> Result<PolicySet, Problems> {
-    let Definitions { upstreams, auths, plugins, routes, upstream_options, principal_fields } =
-        checked;
+    let Definitions { upstreams, auths, plugins, routes } = checked;
     watched.extend(files_of(&plugins, &auths));
     let authorities = upstreams.values().filter_map(|upstream| upstream.tls.ca.as_ref());
     watched.extend(authorities.map(|file| file.path.clone()));
@@ -183,8 +182,6 @@ fn policy_set(
         ignored_variables: Vec::new(),
         router: Arc::new(Router { matcher, variants }),
         guarded,
-        upstream_options,
-        principal_fields,
     })
 }
 

@@ -19,10 +19,14 @@ macro_rules! common_fields {
     };
 }
 
+pub(crate) mod auth;
 pub(crate) mod functions;
 mod guard;
 mod key_rule;
 pub mod load;
+pub(crate) mod plugin;
 pub mod policy;
 pub(crate) mod routes;
+mod scope;
 pub(crate) mod settings;
+pub(crate) mod upstream;

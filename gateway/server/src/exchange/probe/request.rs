@@ -6,11 +6,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri, header};
 use oncegate_core::{Fence, Resolution};
+use oncegate_http::internal::send_buffered;
 use oncegate_http::upstream::CallError;
 use oncegate_plugin_host::{self as plugin_host, Plugin};
+use oncegate_policy::internal::ScopeSource;
 use oncegate_policy::{
     Piece, Probe, ProbeAnswer, ProbeHeader, ProbeRule, ProbeRules, ProbeSource, ProbeValue,
-    ScopeSource, Template, is_probe_failure,
+    Template, is_probe_failure,
 };
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::time::{Instant, sleep_until};
@@ -151,7 +153,7 @@ impl ProbeQuery {
         let is_shared = match &self.context.guard().scope {
             ScopeSource::Principal { .. } => true,
             scope @ ScopeSource::Header(_) => !scope.is_credential(),
-            ScopeSource::Shared => false,
+            ScopeSource::Cookie { .. } | ScopeSource::Shared => false,
         };
         let scope = match is_shared {
             true => {
@@ -189,7 +191,7 @@ async fn try_send(
     let upstream = &context.route.upstream;
     let client = &context.gateway.upstream;
     let timeout = pin!(sleep_until(deadline));
-    let sent = client.send_buffered(upstream, &parts, &Bytes::new(), timeout, None).await;
+    let sent = send_buffered(client, upstream, &parts, &Bytes::new(), timeout, None).await;
     let response = match sent {
         Ok(response) => response,
         Err(CallError::LeaseRanOut) => return Err(Inconclusive::NoAnswer),

@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use oncegate_core::hex;
+use oncegate_policy::RouteIndex;
 use oncegate_policy::internal::{
-    Overlap, ProfileFields, ProfileText, Profiled, Route, upstream_options,
+    AuthMethod, Component, Overlap, PluginSpec, ProfileFields, ProfileText, Profiled, Route,
 };
-use oncegate_policy::{AuthMethod, Component, PluginSpec, RouteIndex};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -66,9 +66,7 @@ impl Profile {
         }
         for (name, upstream) in &policy.upstreams {
             profile.service.extend(upstream.endpoints.iter().map(ToString::to_string));
-            let mut part = Part::of(&**upstream);
-            part.add(&upstream_options(policy, name));
-            profile.parts.insert(format!("upstream `{name}`"), part);
+            profile.parts.insert(format!("upstream `{name}`"), Part::of(&**upstream));
         }
         for (name, spec) in &policy.plugins {
             profile.parts.insert(format!("plugin `{name}`"), Part::of_plugin(generation, spec));
@@ -148,7 +146,7 @@ impl Part {
         let mut part = Self::of(spec);
         let component = match &spec.component {
             Component::Builtin(name) => format!("builtin:{name}"),
-            Component::File(_) => {
+            Component::File(_) | Component::Download(_) => {
                 let digest = generation.plugin(&spec.name).map_or("", |one| one.digest_hex());
                 format!("sha256 {}", digest.get(..16).unwrap_or(digest))
             }
