@@ -75,12 +75,13 @@ impl<'a, const KEEPS: bool> Writer<'a, KEEPS> {
     fn new(text: &'a [u8], is_lenient: bool) -> Self {
         let (out, moved) = match text.len() {
             _ if !KEEPS => (0, 0),
-            bytes @ ..LARGE_BYTES_MIN => (bytes, 0),
+            bytes @ ..LARGE_BYTES_MIN => (bytes, bytes + 2 * SLACK_BYTES),
             bytes => (2 * bytes, 2 * bytes),
         };
         Self {
             text,
-            is_utf_8: str::from_utf8(text).is_ok(),
+            // Unlike `str::from_utf8`, this uses vector instructions for text with accents too.
+            is_utf_8: encoding_rs::Encoding::utf8_valid_up_to(text) == text.len(),
             is_lenient,
             error: None,
             out: Vec::with_capacity(out + 2 * SLACK_BYTES),
