@@ -31,12 +31,21 @@ events() {
 
 names() { cargo tree --locked --target "$musl" --edges normal,no-proc-macro --prefix none "$@" | cut -d' ' -f1 | sort -u; }
 
+# On x86-64, musl's `memcpy` and its relatives are slow for short data. Prints an object file with those of LLVM.
+memory_functions() {
+  [ "$processor" = x86_64 ] || return 0
+  mkdir -p "$built"
+  ld --relocatable --require-defined={bcmp,memcmp,memcpy,memmove,memset} -o "$built/memory.o" \
+    /usr/lib/llvm-19/lib/libllvmlibc.a && echo "$built/memory.o"
+}
+
 build() { # the compiler's flag for the profile
-  local selected=(--package oncegate --package oncegate-yardsticks --features oncegate/aws-lc) profiled
+  local selected=(--package oncegate --package oncegate-yardsticks --features oncegate/aws-lc) profiled linked
+  linked=$(memory_functions)
   # The compilers of plugins serve no request. They get no profile, and so are built only once.
   profiled=$(comm -23 <(names "${selected[@]}") \
     <(names --package wasmtime-internal-cranelift --package wasmtime-internal-winch --package wit-component))
-  RUSTC_WRAPPER=$PWD/deploy/release/rustc.sh PROFILED=${profiled//$'\n'/ } PROFILE_FLAG=$1 \
+  RUSTC_WRAPPER=$PWD/deploy/release/rustc.sh PROFILED=${profiled//$'\n'/ } PROFILE_FLAG=$1 LINKED=$linked \
     cargo build "${for_release[@]}" --target-dir "$built" "${selected[@]}" --bins
   publish "$built" oncegate gwfloor hproxy
 }

@@ -111,6 +111,9 @@ for purpose; do
       ;;
   esac
 done
+if wanted bench bench-full packages release && [ "$(uname -m)" = x86_64 ]; then
+  needed+=(/usr/lib/llvm-19/lib/libllvmlibc.a:libllvmlibc-19-dev)
+fi
 
 declare -A missing=()
 for entry in "${needed[@]}"; do

@@ -6,6 +6,7 @@ It is read from the sources that Cargo builds from. Which licences are allowed, 
 import dataclasses
 import functools
 import json
+import platform
 import re
 import subprocess
 from collections.abc import Iterator
@@ -165,6 +166,14 @@ def uplot() -> Part:
     return Part("uPlot", version, "MIT", f"pkg:npm/uplot@{version}", repository, ("Leon Sorokin",), folder)
 
 
+def memory_functions() -> Part:
+    """LLVM's C library, from which deploy/release.sh links `memcpy` and its relatives."""
+    package = "libllvmlibc-19-dev"
+    version = output_of("dpkg-query", "--show", "--showformat=${source:Upstream-Version}", package)
+    part = library("llvm-libc", version, "Apache-2.0 WITH LLVM-exception", "https://github.com/llvm/llvm-project")
+    return dataclasses.replace(part, folder=Path("/usr/share/doc", package))
+
+
 def runtime(processor: str) -> list[Part]:
     """What the Rust toolchain links into every static program."""
     rust = output_of("rustc", "--version").split()[1]
@@ -202,6 +211,9 @@ def linked(program: str, processor: str) -> Graph:
             plugins = [f"--package=oncegate-{file.stem}" for file in (ROOT / "plugins/built-in").glob("*.wasm")]
             for user, part in tree(PLUGIN_TARGET, at_run_time, *plugins):
                 add(user or owner, part)
+        # Only an x86-64 machine packs for x86-64, and has that library.
+        if owner.name == "oncegate" and processor == platform.machine() == "x86_64":
+            add(owner, memory_functions())
         if owner.name == "oncegate-server":
             add(owner, uplot())
         if owner.folder:

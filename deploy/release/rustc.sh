@@ -3,6 +3,7 @@
 #
 #   PROFILED      the packages that get PROFILE_FLAG
 #   PROFILE_FLAG  -Cprofile-generate or -Cprofile-use=FILE
+#   LINKED        an object file for each program, or nothing
 set -eu
 # Build scripts and macros run on this machine, and have no `--target`. Probes have no output name.
 [[ " $* " == *" --target "* && "$*" == *" extra-filename="* ]] || exec "$@"
@@ -10,6 +11,7 @@ set -eu
 # The program that counts is linked without LTO, which saves minutes. That needs machine code for each crate.
 [[ " $PROFILED " == *" $CARGO_PKG_NAME "* ]] || exec "$@" -Clinker-plugin-lto=no
 flags=("$PROFILE_FLAG")
+[[ -z $LINKED || -z ${CARGO_BIN_NAME:-} ]] || flags+=("-Clink-arg=$LINKED")
 [ "$PROFILE_FLAG" != -Cprofile-generate ] || flags+=(-Clinker-plugin-lto=no -Clto=off)
 "$@" "${flags[@]}"
 
