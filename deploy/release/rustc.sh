@@ -11,7 +11,8 @@ set -eu
 # The program that counts is linked without LTO, which saves minutes. That needs machine code for each crate.
 [[ " $PROFILED " == *" $CARGO_PKG_NAME "* ]] || exec "$@" -Clinker-plugin-lto=no
 flags=("$PROFILE_FLAG")
-[[ -z $LINKED || -z ${CARGO_BIN_NAME:-} ]] || flags+=("-Clink-arg=$LINKED")
+# As a library, it comes before musl on the linker's command line.
+[[ -z $LINKED || -z ${CARGO_BIN_NAME:-} ]] || flags+=("-Lnative=${LINKED%/*}" "-lstatic:+verbatim=${LINKED##*/}")
 [ "$PROFILE_FLAG" != -Cprofile-generate ] || flags+=(-Clinker-plugin-lto=no -Clto=off)
 "$@" "${flags[@]}"
 
