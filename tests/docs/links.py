@@ -18,7 +18,8 @@ from markdown_page import anchors, blocks, line_at, links, quoted
 from transcript import significant
 
 REPOSITORY = Path(__file__).resolve().parents[2]
-NOT_SOURCE = {".git", "node_modules", "target", "__pycache__"}
+# `make run` and the commands of the README write `data`.
+NOT_SOURCE = {".git", "data", "node_modules", "target", "__pycache__"}
 PAGE_IN_SOURCE = re.compile(r"(docs/[\w/.-]+\.md)(?:#([\w-]+))?")
 MAKE_COMMAND = re.compile(r"(?:^|&&)\s*(?:\w+=\S+ )*make((?: +[a-z][a-z0-9-]*(?!\S))+)")
 EXCERPT_GAP = "# …\n"

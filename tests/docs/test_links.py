@@ -40,3 +40,6 @@ class Links(unittest.TestCase):
         page = "`src/a.rs` `src/*.rs` `text/html` `src/b.rs`\n```\nA=1 make test gone B=2\n```\n"
         files = {"a.md": page, "CHANGELOG.md": page, "src/a.rs": "", "Makefile": "lint test: build\n"}
         self.assertEqual(broken(files), ["a.md:1: src/b.rs: no such file", "a.md:3: make gone: no such target"])
+
+    def test_the_store_of_a_gateway_that_ran_in_the_checkout_breaks_no_link(self) -> None:
+        self.assertEqual(broken({"a.md": "`data/backups`\n", "data/journal": ""}), [])
