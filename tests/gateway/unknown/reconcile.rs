@@ -124,6 +124,16 @@ case!(on all,
 );
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn without_unknown_outcomes_the_report_says_so_and_does_not_blame_the_file() {
+    let shop = Shop::start(StoreKind::Embedded, payments()).await;
+    shop.gateway.send(pay(ANA, "paid")).await.is_fresh(201);
+    let shown = shop.piped("id,ref\n1,paid\n2,no-record\n", "reconcile", &["-"]);
+    assert_ends(&shown, "would resolve: 0 completed, 0 never happened, 0 left");
+    assert!(shown.out.contains("No unknown outcome was found."), "{shown:?}");
+    assert!(!shown.out.contains("--column"), "{shown:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wrong_or_incomplete_file_frees_nothing() {
     let shop = Shop::start(StoreKind::Embedded, payments()).await;
     shop.gateway.send(pay(ANA, "paid")).await.is_fresh(201);

@@ -209,6 +209,7 @@ impl Reconcile {
         let report = Report {
             file: &self.file_name(),
             export: &export,
+            has_unknown: !unknowns.records.is_empty(),
             is_compared: self.others_never_happened && !unsettled.is_empty(),
             range: range.as_ref(),
             knows_kinds: unknowns.several_kinds.is_some(),

@@ -21,6 +21,7 @@ const KINDS_SHOWN: usize = 50;
 pub(super) struct Report<'a> {
     pub(super) file: &'a str,
     pub(super) export: &'a Export,
+    pub(super) has_unknown: bool,
     /// Whether its rows were compared with all records. If not, none counts as unexplained.
     pub(super) is_compared: bool,
     pub(super) range: Option<&'a Range>,
@@ -107,6 +108,12 @@ impl Report<'_> {
         let (completed, never_happened) = (completed.len(), never_happened.len());
         let left: usize = left.values().map(Vec::len).sum();
         writeln!(out)?;
+        if !self.has_unknown {
+            writeln!(
+                out,
+                "No unknown outcome was found. This command does not bring back records that the store has lost."
+            )?;
+        }
         if self.attempts.is_none() && completed + never_happened > 0 {
             writeln!(out, "Nothing was changed. To resolve the records, add: --apply --by NAME")?;
         }
@@ -121,6 +128,7 @@ impl Report<'_> {
     fn print_inputs(&self, out: &mut dyn Write) -> std::io::Result<()> {
         let (export, file) = (self.export, self.file);
         match (&export.column, export.lacks_column) {
+            (_, true) if !self.has_unknown => writeln!(out, "file     {file}")?,
             (_, true) => writeln!(out, "file     {file}: no column has a known key; see --column")?,
             (Some(column), _) => {
                 writeln!(out, "file     {file}: {} keys in column `{column}`", export.keys)?
