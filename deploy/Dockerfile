@@ -1,6 +1,6 @@
 # A static binary and nothing else: no shell, no package, no other user's file.
 #
-# This is not the released program. It is built without a profile, and on x86-64 takes more processor
+# This is not the released program. It is built without PGO, and on x86-64 takes more processor
 # time for a request (docs/operations/performance.md). `make packages` builds the released image.
 #
 #   docker build -f deploy/Dockerfile -t oncegate .
