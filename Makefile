@@ -157,7 +157,7 @@ edge: setup-test setup-edge build
 
 # Malformed input for every parser of untrusted data: make fuzz N=100000
 fuzz: setup-test
-	PROPTEST_CASES=$(or $(N),100000) $(CARGO) test $(CHECKED) --locked --workspace fuzz_
+	PROPTEST_CASES=$(or $(N),100000) $(CARGO) test $(CHECKED) --locked --workspace --no-fail-fast fuzz_
 
 # Thirty seconds of load with one reload after the other and plugin swaps in between.
 load: setup-test build

@@ -109,7 +109,8 @@ proptest! {
         boundary in damaged_text(texts(&["multipart/form-data; boundary=x", "multipart/form-data; boundary=\"a b\""])),
         body in damaged(texts(&["--x\r\nContent-Disposition: form-data; name=\"a\"\r\n\r\n1\r\n--x\r\n\r\n2\r\n--x--\r\n"])),
     ) {
-        prop_assume!(boundary.parse::<http::HeaderValue>().is_ok());
+        // The HTTP library refuses a header with control characters other than the tab.
+        let boundary = boundary.replace(|c: char| c.is_ascii_control() && c != '\t', "");
         let resolved = resolve(&[Part::BodyMultipart, Part::MediaType], &request(&boundary, &body));
         prop_assert!(resolved.is_ok());
     }
