@@ -186,7 +186,7 @@ async fn a_route_that_cancels_waits_for_its_last_reader_at_any_gateway() {
         joined.reads([ONE, TWO].concat()).await;
         drop(joined);
         call.until_cancelled().await;
-        world.settled(&request).await.is_unknown();
+        world.until_unknown(&request).await;
     }
 }
 

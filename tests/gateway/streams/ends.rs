@@ -74,7 +74,7 @@ case!(on all,
                 false => readers.clear(),
             }
             cancelled_call.until_cancelled().await;
-            world.settled(&cancelled).await.is_unknown();
+            world.until_unknown(&cancelled).await;
 
             world.retry(&kept).await.is_in_progress();
             call.send(TWO).await;
@@ -97,7 +97,7 @@ async fn a_client_that_leaves_before_the_head_counts_like_one_that_leaves_later(
     drop((reader, later_reader));
     cancelled_call.head(200, &[EVENTS]).await;
     cancelled_call.until_cancelled().await;
-    world.settled(&cancelled).await.is_unknown();
+    world.until_unknown(&cancelled).await;
 
     call.head(200, &[EVENTS]).await;
     call.send(ONE).await;
@@ -128,7 +128,7 @@ async fn a_stream_without_a_reader_is_cancelled_at_its_limits() {
     .await;
     silent_call.until_cancelled().await;
     for (route, request) in [("time", &silent), ("size", &endless)] {
-        world.settled(request).await.is_unknown();
+        world.until_unknown(request).await;
         until_ended(&world, route, "limit", 1).await;
     }
 
@@ -157,7 +157,7 @@ case!(on all,
         let (waiting, headless_call) = world.execute(Http1, &headless).await;
         assert_eq!(waiting.finish().await.outcome(), Some("still-running"));
         headless_call.until_cancelled().await;
-        world.settled(&headless).await.is_unknown();
+        world.until_unknown(&headless).await;
 
         world.retry(&request).await.is_in_progress();
         call.send(TWO).await;

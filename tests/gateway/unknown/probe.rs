@@ -359,10 +359,12 @@ case!(on all,
         answer_probes(upstream, |_| Reply::status(404));
         succeed_once(gateway).await;
         lose_an_answer(gateway, upstream, KEY).await;
-        until("the key to be free", async || {
-            gateway.unknown_keys().await.is_empty().then_some(())
+        // The result is counted after the key is freed.
+        until("the last try to be counted", async || {
+            (probe_count(gateway, "never-happened").await > 0).then_some(())
         })
         .await;
+        assert!(gateway.unknown_keys().await.is_empty());
         assert_eq!(probe_count(gateway, "too-early").await, 1);
         assert_eq!(probe_count(gateway, "never-happened").await, 1);
         gateway.send(payment(KEY)).await.is_fresh(201);

@@ -119,10 +119,20 @@ impl LiveWorld {
     /// Retries until the first attempt has ended and the store answers.
     pub async fn settled(&self, request: &Request) -> Answer {
         until("the first attempt to be settled", async || {
-            let answer = self.retry(request).await;
-            (!matches!(answer.outcome(), Some("in-progress" | "store-error"))).then_some(answer)
+            Some(self.retry(request).await).filter(is_settled)
         })
         .await
+    }
+
+    /// Retries until the first attempt has ended, and asserts that its outcome is unknown. A retry
+    /// that still joins the stream is broken off with it, and is sent again.
+    pub async fn until_unknown(&self, request: &Request) {
+        let gateway = self.gateways.last().expect("a gateway runs");
+        let answer = until("the first attempt to be settled", async || {
+            let retry = self.join(Version::Http2, gateway, request).await;
+            retry.try_finish().await.ok().filter(is_settled)
+        });
+        answer.await.is_unknown();
     }
 
     /// Waits until this sum of the first gateway's metrics has this value.
@@ -135,4 +145,8 @@ impl LiveWorld {
         })
         .await;
     }
+}
+
+fn is_settled(answer: &Answer) -> bool {
+    !matches!(answer.outcome(), Some("in-progress" | "store-error"))
 }
