@@ -5,6 +5,7 @@
 use std::fs;
 
 use bytes::Bytes;
+use http::HeaderValue;
 use oncegate_core::{Key, Operation, unhex};
 use oncegate_fuzz::{damaged, damaged_text, files};
 use oncegate_plugin_host::internal::was_read_leniently;
@@ -30,7 +31,7 @@ fn golden_records() -> Vec<Vec<u8>> {
 
 fn request(content_type: &str, body: &[u8]) -> Request {
     let mut request = Request { body: Bytes::copy_from_slice(body), ..Request::default() };
-    let content_type = content_type.parse().expect("a header value");
+    let content_type = HeaderValue::from_bytes(content_type.as_bytes()).expect("a header value");
     request.headers.insert(http::header::CONTENT_TYPE, content_type);
     request
 }
