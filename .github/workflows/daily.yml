@@ -51,6 +51,9 @@ jobs:
             options: --privileged
           - target: chaos
             arguments: SECONDS=600
+          # The default of 100,000 inputs can take longer than the job's time limit.
+          - target: fuzz
+            arguments: N=30000
           - target: soak
             arguments: SECONDS=900
     container:
