@@ -279,6 +279,19 @@ fn damage() -> impl Strategy<Value = Damage> {
     ]
 }
 
+#[test]
+fn the_count_or_a_title_reveals_a_first_key_that_was_cut_to_a_word() {
+    let keys = ["order-17", "order-18", "order-19"].map(str::to_owned).to_vec();
+    let incident = Incident { keys, succeeded: 0, executed: 2 };
+    for (text, checks, expected) in [
+        ("order\norder-18\n", incident.counted(), "--expect-keys says 2"),
+        ("key\norder\norder-18\n", Checks::default(), "unexplained rows: 1"),
+    ] {
+        let result = incident.freed(text, &checks);
+        assert!(result.as_ref().is_err_and(|said| said.contains(expected)), "{result:?}");
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: ProptestConfig::default().cases / 2, ..ProptestConfig::default() })]
 
@@ -294,7 +307,8 @@ proptest! {
         prop_assert_eq!(incident.freed(&text, &checks), Ok(lost), "{}", text);
     }
 
-    /// A file of one column cannot show an empty key, so only the count notices that.
+    /// A list cannot show an empty key, or a first key that has become a word and looks like a title.
+    /// Only the count notices those.
     #[test]
     fn fuzz_a_changed_key_is_not_freed_even_if_the_file_is_trusted(
         incident in incident(),
@@ -306,8 +320,9 @@ proptest! {
         for (row, change) in changes {
             keys[row.index(incident.executed)] = change.apply(row.get(incident.executed()).as_str());
         }
-        let is_blank = format == Format::List && keys.contains(&String::new());
-        let checks = if is_blank { incident.counted() } else { Checks::default() };
+        let is_word = !keys[0].starts_with('#') && !keys[0].contains(char::is_numeric);
+        let needs_count = format == Format::List && (is_word || keys.contains(&String::new()));
+        let checks = if needs_count { incident.counted() } else { Checks::default() };
         incident.assert_no_harm(&format.write(&keys, keys.len()), &Checks { trust_file, ..checks });
     }
 
