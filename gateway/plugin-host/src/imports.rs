@@ -18,6 +18,7 @@ use wasmtime::{Engine, ResourceLimiter};
 use crate::bindings::oncegate::plugin::body::BodyError;
 use crate::bindings::oncegate::plugin::{answer, body, log, protocol_types, request, tools, types};
 use crate::canonical::{Flaw, Json, JsonError, Pointer, Text};
+use crate::cut_read::{Message, Missed};
 use crate::environment::Environment;
 use crate::error::{Abort, LoadError};
 use crate::frozen::{self, FrozenWasi};
@@ -79,6 +80,8 @@ pub(crate) struct HostState {
     /// Only with `wasi = "frozen"`. Boxed, because most instances have none.
     frozen: Option<Box<FrozenWasi>>,
     calls_left: u32,
+    missed_of_request: Missed,
+    missed_of_answer: Missed,
     log: GuestLog,
 }
 
@@ -102,6 +105,8 @@ impl HostState {
             is_protocol_call: false,
             frozen,
             calls_left: limits.host_calls,
+            missed_of_request: Missed::default(),
+            missed_of_answer: Missed::default(),
             log: GuestLog::default(),
         }
     }
@@ -138,14 +143,25 @@ impl HostState {
         self.is_protocol_call = true;
     }
 
-    /// Ends a call, and drops its request and response.
-    pub(crate) fn unbind(&mut self) {
+    /// Drops the request and the response of a call.
+    fn unbind(&mut self) {
         self.log.end(&self.environment.name, self.request.as_deref());
         if let Some(request) = self.request.take() {
             request.cache.trim_outline();
         }
         self.answer = None;
         self.is_protocol_call = false;
+    }
+
+    /// Ends a call that has returned a result, or has not. One that was stopped might have read on.
+    pub(crate) fn end_call(&mut self, has_returned: bool) {
+        let missed = [self.missed_of_request.end(), self.missed_of_answer.end()];
+        for (message, is_missed) in Message::ALL.into_iter().zip(missed) {
+            if is_missed && has_returned {
+                self.environment.warnings.add_cut_read(&self.environment.name, message);
+            }
+        }
+        self.unbind();
     }
 
     pub(crate) fn frozen(&mut self) -> Result<&mut FrozenWasi, Abort> {
@@ -363,8 +379,14 @@ impl body::Host for HostState {
         Ok(self.body()?.map(|request| request.cache.sha256(&request.body).to_vec()))
     }
 
+    fn read_all(&mut self) -> wasmtime::Result<Result<Vec<u8>, BodyError>> {
+        self.missed_of_request = Missed::default();
+        Ok(self.body()?.map(|request| request.body.to_vec()))
+    }
+
     fn read(&mut self, offset: u64, len: u32) -> wasmtime::Result<Result<Vec<u8>, BodyError>> {
-        Ok(self.body()?.map(|request| slice(&request.body, offset, len).to_vec()))
+        let body = self.body()?.map(|request| request.body.clone());
+        Ok(body.map(|body| read_piece(&body, offset, len, &mut self.missed_of_request)))
     }
 
     fn json(&mut self, pointer: String) -> wasmtime::Result<Result<Option<String>, BodyError>> {
@@ -442,8 +464,14 @@ impl answer::Host for HostState {
         Ok(self.answer_with_body()?.map(|(answer, body)| answer.cache.sha256(body).to_vec()))
     }
 
+    fn read_all(&mut self) -> wasmtime::Result<Result<Vec<u8>, BodyError>> {
+        self.missed_of_answer = Missed::default();
+        Ok(self.answer_with_body()?.map(|(_, body)| body.to_vec()))
+    }
+
     fn read(&mut self, offset: u64, len: u32) -> wasmtime::Result<Result<Vec<u8>, BodyError>> {
-        Ok(self.answer_with_body()?.map(|(_, body)| slice(body, offset, len).to_vec()))
+        let body = self.answer()?.body.clone().ok_or(BodyError::NotBuffered);
+        Ok(body.map(|body| read_piece(&body, offset, len, &mut self.missed_of_answer)))
     }
 
     fn json(&mut self, pointer: String) -> wasmtime::Result<Result<Option<String>, BodyError>> {
@@ -508,6 +536,12 @@ fn json_by_outline(
 
 fn bounded_text(value: Text<'_>) -> Result<String, BodyError> {
     if value.length() > READ_BYTES_MAX { Err(BodyError::TooLarge) } else { Ok(value.to_text()) }
+}
+
+fn read_piece(body: &[u8], offset: u64, len: u32, missed: &mut Missed) -> Vec<u8> {
+    let piece = slice(body, offset, len);
+    missed.note(offset, len.into(), piece.len(), body.len());
+    piece.to_vec()
 }
 
 /// Up to `len` bytes from `offset`, and at most [`READ_BYTES_MAX`].

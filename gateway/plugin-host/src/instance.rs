@@ -82,7 +82,7 @@ impl Instance {
     ) -> Result<Decision, DeriveError> {
         self.store.data_mut().bind_request(request, needs);
         let result = self.guest.call_derive(&mut self.store).await;
-        self.store.data_mut().unbind();
+        self.store.data_mut().end_call(result.is_ok());
         match result.map_err(|error| failure(&self.store, &error))? {
             Ok(decision) => decision::accept(decision, needs, limits.output_bytes),
             Err(message) => Err(DeriveError::Failed(shortened(message))),
@@ -149,7 +149,7 @@ impl Instance {
         let function =
             function.map_err(|error| DeriveError::WrongInterface(format!("{name}: {error:#}")))?;
         let result = function.call_async(&mut self.store, params).await;
-        self.store.data_mut().unbind();
+        self.store.data_mut().end_call(result.is_ok());
         let (result,) = result.map_err(|error| failure(&self.store, &error))?;
         result.map_err(|message| DeriveError::Failed(shortened(message)))
     }

@@ -2,8 +2,14 @@
 
 pub use crate::entries::{Entries, Hasher, Value};
 use crate::parts::Part;
+use crate::plugin::Plugin;
 use crate::request::{Parsers, Request};
 pub use crate::view::{content_bytes, is_compressed};
+
+/// A warning for each kind of body of which the plugin has asked for more than it has read.
+pub fn cut_reads(plugin: &Plugin) -> impl Iterator<Item = &'static str> {
+    plugin.cut_reads()
+}
 
 /// The same request as 0.3.0 parses it, to find its records.
 pub fn as_read_by_0_3(request: &Request) -> Request {

@@ -29,6 +29,7 @@ mod catalog;
 mod compile_cache;
 mod compile_cost;
 mod compile_files;
+mod cut_read;
 mod decision;
 mod decompress;
 mod decompress_stream;

@@ -90,6 +90,10 @@ impl Plugin {
         self.environment.warnings.list()
     }
 
+    pub(crate) fn cut_reads(&self) -> impl Iterator<Item = &'static str> {
+        self.environment.warnings.cut_reads()
+    }
+
     /// Adds a warning that only the caller can detect. It is logged the first time.
     pub fn add_warning(&self, warning: Warning) {
         self.environment.warnings.add(self.name(), warning);

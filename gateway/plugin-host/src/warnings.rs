@@ -4,10 +4,12 @@
 //! a JSON object". The host knows the real cause, and logs it once.
 
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 
+use crate::cut_read::Message;
 use crate::text::one_line;
 
 /// Warnings that are kept for one plugin.
@@ -77,7 +79,11 @@ impl fmt::Display for Warning {
 
 /// The warnings of one plugin.
 #[derive(Default)]
-pub(crate) struct Warnings(Mutex<Vec<Warning>>);
+pub(crate) struct Warnings {
+    list: Mutex<Vec<Warning>>,
+    /// For each of [`Message::ALL`]. The released [`Warning`] has no variant for this.
+    cut_reads: [AtomicBool; 2],
+}
 
 impl Warnings {
     pub(crate) fn add(&self, plugin: &str, warning: Warning) {
@@ -102,8 +108,20 @@ impl Warnings {
         self.lock().clone()
     }
 
+    pub(crate) fn add_cut_read(&self, plugin: &str, message: Message) {
+        if !self.cut_reads[message as usize].swap(true, Ordering::Relaxed) {
+            tracing::warn!(plugin, rule = message.rule(), "a mistake in a plugin");
+        }
+    }
+
+    pub(crate) fn cut_reads(&self) -> impl Iterator<Item = &'static str> {
+        let is_known =
+            |message: &Message| self.cut_reads[*message as usize].load(Ordering::Relaxed);
+        Message::ALL.into_iter().filter(is_known).map(Message::rule)
+    }
+
     fn lock(&self) -> MutexGuard<'_, Vec<Warning>> {
-        self.0.lock()
+        self.list.lock()
     }
 }
 

@@ -14,6 +14,9 @@ extern void __wasm_import_oncegate_plugin_body_content_type(uint8_t *);
 __attribute__((__import_module__("oncegate:plugin/body@1.0.0"), __import_name__("sha256")))
 extern void __wasm_import_oncegate_plugin_body_sha256(uint8_t *);
 
+__attribute__((__import_module__("oncegate:plugin/body@1.0.0"), __import_name__("read-all")))
+extern void __wasm_import_oncegate_plugin_body_read_all(uint8_t *);
+
 __attribute__((__import_module__("oncegate:plugin/body@1.0.0"), __import_name__("read")))
 extern void __wasm_import_oncegate_plugin_body_read(int64_t, int32_t, uint8_t *);
 
@@ -48,6 +51,9 @@ extern void __wasm_import_oncegate_plugin_answer_size(uint8_t *);
 
 __attribute__((__import_module__("oncegate:plugin/answer@1.0.0"), __import_name__("sha256")))
 extern void __wasm_import_oncegate_plugin_answer_sha256(uint8_t *);
+
+__attribute__((__import_module__("oncegate:plugin/answer@1.0.0"), __import_name__("read-all")))
+extern void __wasm_import_oncegate_plugin_answer_read_all(uint8_t *);
 
 __attribute__((__import_module__("oncegate:plugin/answer@1.0.0"), __import_name__("read")))
 extern void __wasm_import_oncegate_plugin_answer_read(int64_t, int32_t, uint8_t *);
@@ -1229,6 +1235,33 @@ bool oncegate_plugin_body_sha256(answers_list_u8_t *ret, oncegate_plugin_body_bo
   }
 }
 
+bool oncegate_plugin_body_read_all(answers_list_u8_t *ret, oncegate_plugin_body_body_error_t *err) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(3*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_oncegate_plugin_body_read_all(ptr);
+  oncegate_plugin_body_result_list_u8_body_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      result.val.ok = (answers_list_u8_t) { (uint8_t*)(*((uint8_t **) (ptr + sizeof(void*)))), (*((size_t*) (ptr + (2*sizeof(void*))))) };
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      result.val.err = (int32_t) *((uint8_t*) (ptr + sizeof(void*)));
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
 bool oncegate_plugin_body_read(uint64_t offset, uint32_t len, answers_list_u8_t *ret, oncegate_plugin_body_body_error_t *err) {
   __attribute__((__aligned__(sizeof(void*))))
   uint8_t ret_area[(3*sizeof(void*))];
@@ -1451,6 +1484,33 @@ bool oncegate_plugin_answer_sha256(answers_list_u8_t *ret, oncegate_plugin_answe
   uint8_t ret_area[(3*sizeof(void*))];
   uint8_t *ptr = (uint8_t *) &ret_area;
   __wasm_import_oncegate_plugin_answer_sha256(ptr);
+  oncegate_plugin_answer_result_list_u8_body_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      result.val.ok = (answers_list_u8_t) { (uint8_t*)(*((uint8_t **) (ptr + sizeof(void*)))), (*((size_t*) (ptr + (2*sizeof(void*))))) };
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      result.val.err = (int32_t) *((uint8_t*) (ptr + sizeof(void*)));
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
+bool oncegate_plugin_answer_read_all(answers_list_u8_t *ret, oncegate_plugin_answer_body_error_t *err) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(3*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_oncegate_plugin_answer_read_all(ptr);
   oncegate_plugin_answer_result_list_u8_body_error_t result;
   switch ((int32_t) *((uint8_t*) (ptr + 0))) {
     case 0: {

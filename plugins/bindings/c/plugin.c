@@ -52,6 +52,9 @@ extern void __wasm_import_oncegate_plugin_body_content_type(uint8_t *);
 __attribute__((__import_module__("oncegate:plugin/body@1.0.0"), __import_name__("sha256")))
 extern void __wasm_import_oncegate_plugin_body_sha256(uint8_t *);
 
+__attribute__((__import_module__("oncegate:plugin/body@1.0.0"), __import_name__("read-all")))
+extern void __wasm_import_oncegate_plugin_body_read_all(uint8_t *);
+
 __attribute__((__import_module__("oncegate:plugin/body@1.0.0"), __import_name__("read")))
 extern void __wasm_import_oncegate_plugin_body_read(int64_t, int32_t, uint8_t *);
 
@@ -1150,6 +1153,33 @@ bool oncegate_plugin_body_sha256(plugin_list_u8_t *ret, oncegate_plugin_body_bod
   uint8_t ret_area[(3*sizeof(void*))];
   uint8_t *ptr = (uint8_t *) &ret_area;
   __wasm_import_oncegate_plugin_body_sha256(ptr);
+  oncegate_plugin_body_result_list_u8_body_error_t result;
+  switch ((int32_t) *((uint8_t*) (ptr + 0))) {
+    case 0: {
+      result.is_err = false;
+      result.val.ok = (plugin_list_u8_t) { (uint8_t*)(*((uint8_t **) (ptr + sizeof(void*)))), (*((size_t*) (ptr + (2*sizeof(void*))))) };
+      break;
+    }
+    case 1: {
+      result.is_err = true;
+      result.val.err = (int32_t) *((uint8_t*) (ptr + sizeof(void*)));
+      break;
+    }
+  }
+  if (!result.is_err) {
+    *ret = result.val.ok;
+    return 1;
+  } else {
+    *err = result.val.err;
+    return 0;
+  }
+}
+
+bool oncegate_plugin_body_read_all(plugin_list_u8_t *ret, oncegate_plugin_body_body_error_t *err) {
+  __attribute__((__aligned__(sizeof(void*))))
+  uint8_t ret_area[(3*sizeof(void*))];
+  uint8_t *ptr = (uint8_t *) &ret_area;
+  __wasm_import_oncegate_plugin_body_read_all(ptr);
   oncegate_plugin_body_result_list_u8_body_error_t result;
   switch ((int32_t) *((uint8_t*) (ptr + 0))) {
     case 0: {

@@ -411,8 +411,11 @@ extern bool oncegate_plugin_body_size(uint64_t *ret, oncegate_plugin_body_body_e
 extern bool oncegate_plugin_body_content_type(plugin_string_t *ret);
 // SHA-256 of the bytes: 32 bytes. Cheap, the gateway computes it once.
 extern bool oncegate_plugin_body_sha256(plugin_list_u8_t *ret, oncegate_plugin_body_body_error_t *err);
-// Bytes from `offset`: at most `len`, at most 64 KiB, fewer at the end. Prefer parts: they
-// cost the same for a body of any size.
+// The whole body. It counts against the plugin's memory limit. Prefer parts where they are
+// enough: they cost the same for a body of any size. Since 1.3.
+extern bool oncegate_plugin_body_read_all(plugin_list_u8_t *ret, oncegate_plugin_body_body_error_t *err);
+// One piece of the body, from `offset`: at most `len` bytes, and never more than 64 KiB,
+// whatever `len` says. To get the whole body, call `read-all`.
 extern bool oncegate_plugin_body_read(uint64_t offset, uint32_t len, plugin_list_u8_t *ret, oncegate_plugin_body_body_error_t *err);
 // The value at a JSON pointer as canonical JSON (RFC 8785, but a number keeps every digit that a
 // double cannot hold); `none` when nothing is there.

@@ -13,6 +13,7 @@
 extern crate alloc;
 
 mod bad_utf8;
+mod batch;
 mod bypass;
 mod chatter;
 mod empty_key;
@@ -73,6 +74,7 @@ impl Plugin for Hostile {
         let name = config.text("behaviour").unwrap_or_default();
         let when_header = config.text("when_header");
         let secret = config.text("secret");
+        let ignores = config.text("ignores");
         match name.as_str() {
             "trap-configure" => trap::trap(),
             "peek-configure" => peek::look_at_the_request(),
@@ -86,12 +88,14 @@ impl Plugin for Hostile {
         let behaviour = behaviour.unwrap_or(|| Ok(behave()));
         let settling = settling.unwrap_or(|| Ok(None));
         let manifest = manifest("hostile", "1.0.0");
-        let reads_body = matches!(name.as_str(), "round" | "slashless");
+        let reads_body =
+            matches!(name.as_str(), "round" | "slashless") || name.starts_with("batch-");
         let manifest = if reads_body { manifest.reads_body() } else { manifest };
-        let manifest = match &secret {
+        let mut manifest = match &secret {
             Some(secret) => manifest.uses_secrets(&[secret]),
             None => manifest,
         };
+        manifest.attributes.extend(ignores.map(|parts| ("ignores".into(), parts)));
         Ok((Self { behaviour, settling, when_header }, manifest))
     }
 
@@ -126,6 +130,9 @@ fn settling(name: &str) -> Option<Settling> {
 fn behaviour(name: &str) -> Option<Behaviour> {
     Some(match name {
         "bad-utf8" => bad_utf8::misbehave,
+        "batch-cut" => batch::cut,
+        "batch-first-piece" => batch::first_piece,
+        "batch-whole" => batch::whole,
         "bypass" => bypass::misbehave,
         "chatter" => chatter::misbehave,
         "empty-key" => empty_key::misbehave,

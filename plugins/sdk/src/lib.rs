@@ -19,6 +19,9 @@
 //! sdk::export!(PerOrder);
 //! ```
 //!
+//! A plugin that parses the body itself gets all of it from [`body::read_all`]. [`body::read`] returns one
+//! piece of at most 64 KiB.
+//!
 //! The crate brings what a guest without the standard library lacks: an allocator that serves a
 //! request without growing memory (see [`arena`]) and a panic handler that traps. Off
 //! WebAssembly only the types and the pure parts exist, so that a plugin's own logic is tested

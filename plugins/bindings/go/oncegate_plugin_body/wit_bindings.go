@@ -107,6 +107,32 @@ func Sha256() witTypes.Result[[]uint8, BodyError] {
 
 }
 
+//go:wasmimport oncegate:plugin/body@1.0.0 read-all
+func wasm_import_read_all(arg0 uintptr)
+
+func ReadAll() witTypes.Result[[]uint8, BodyError] {
+	pinner := &runtime.Pinner{}
+	defer pinner.Unpin()
+
+	returnArea := uintptr(witRuntime.Allocate(pinner, (3 * 4), 4))
+	wasm_import_read_all(returnArea)
+	var result witTypes.Result[[]uint8, BodyError]
+	switch uint8(*(*uint32)(unsafe.Add(unsafe.Pointer(returnArea), 0))) {
+	case 0:
+		value := unsafe.Slice((*uint8)(unsafe.Pointer(uintptr(*(*uint32)(unsafe.Add(unsafe.Pointer(returnArea), 4))))), *(*uint32)(unsafe.Add(unsafe.Pointer(returnArea), (2 * 4))))
+
+		result = witTypes.Ok[[]uint8, BodyError](value)
+	case 1:
+
+		result = witTypes.Err[[]uint8, BodyError](uint8(uint8(*(*uint32)(unsafe.Add(unsafe.Pointer(returnArea), 4)))))
+	default:
+		panic("unreachable")
+	}
+	result0 := result
+	return result0
+
+}
+
 //go:wasmimport oncegate:plugin/body@1.0.0 read
 func wasm_import_read(arg0 int64, arg1 int32, arg2 uintptr)
 

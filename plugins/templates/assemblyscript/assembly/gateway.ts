@@ -197,6 +197,9 @@ export namespace body {
   }
   export function contentType(): string | null { bodyContentType(area); return readOption(area); }
   export function sha256(): Result<Uint8Array, BodyError> { bodySha256(area); return bytesOrWhy(); }
+  /** The whole body. */
+  export function readAll(): Result<Uint8Array, BodyError> { bodyReadAll(area); return bytesOrWhy(); }
+  /** One piece of the body: never more than 64 KiB, whatever `len` says. */
   export function read(offset: u64, len: u32): Result<Uint8Array, BodyError> {
     bodyRead(offset, len, area);
     return bytesOrWhy();
@@ -408,6 +411,8 @@ declare function bodySize(answer: usize): void;
 declare function bodyContentType(answer: usize): void;
 @external("oncegate:plugin/body@1.0.0", "sha256")
 declare function bodySha256(answer: usize): void;
+@external("oncegate:plugin/body@1.0.0", "read-all")
+declare function bodyReadAll(answer: usize): void;
 @external("oncegate:plugin/body@1.0.0", "read")
 declare function bodyRead(offset: u64, length: u32, answer: usize): void;
 @external("oncegate:plugin/body@1.0.0", "json")

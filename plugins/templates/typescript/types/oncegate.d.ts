@@ -27,6 +27,9 @@ declare module "oncegate:plugin/body@1.0.0" {
   export function size(): bigint;
   export function contentType(): string | null;
   export function sha256(): Uint8Array;
+  /** The whole body. */
+  export function readAll(): Uint8Array;
+  /** One piece of the body: never more than 64 KiB, whatever `len` says. */
   export function read(offset: bigint, len: number): Uint8Array;
   export function json(pointer: string): string | null;
   export function jsonSha256(): Uint8Array;
