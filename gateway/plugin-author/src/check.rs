@@ -11,16 +11,16 @@ use crate::collisions;
 use crate::component::{PluginArgs, Purpose, print_warnings};
 use crate::evaluation::evaluate;
 use crate::failure::Failure;
-use crate::ignored_parts::{ADVICE, IgnoredParts};
 use crate::recorded::RecordedRequest;
 use crate::requests::read_all;
 use crate::run::text_of;
+use crate::twins::{ADVICE, Twins};
 
 #[derive(Args)]
 pub(crate) struct Check {
     #[command(flatten)]
     plugin: PluginArgs,
-    /// Requests as for `run`: different values are put into their bodies, and must be told apart.
+    /// Requests as for `run`: each is changed in one thing at a time, and the plugin must notice that.
     #[arg(value_name = "REQUESTS")]
     requests: Vec<PathBuf>,
 }
@@ -76,8 +76,11 @@ impl Check {
                 )?;
             }
         }
-        let ignored = IgnoredParts::find(plugin, &requests).await;
-        match ignored.problem() {
+        let twins = Twins::of(plugin, &requests).await;
+        if twins.tried > 0 {
+            writeln!(out, "changes  {}", twins.summary())?;
+        }
+        match twins.problem(manifest) {
             // These ignore parts on purpose, as their protocol or their `config` says.
             Some(problem) if self.plugin.component.starts_with("builtin:") => {
                 writeln!(out, "note     {problem}")?;
@@ -87,7 +90,7 @@ impl Check {
                 print_stderr(format_args!("warning: {problem}. {ADVICE}"));
             }
             // A plugin that settles or probes may leave the keys to another.
-            None if ignored.has_key || plugin.settles() || plugin.probes() => {}
+            None if twins.tried > 0 || plugin.settles() || plugin.probes() => {}
             None => writeln!(
                 out,
                 "note     no request got a key, so no fingerprint was checked; add requests that get one"

@@ -10,7 +10,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use oncegate_plugin_host::{Decision, Plugin, Request, digest, resolve};
+use oncegate_plugin_host::{Decision, KeySource, Part, Plugin, Request, digest, resolve};
 use serde_json::Value;
 
 use crate::evaluation::key_of;
@@ -148,6 +148,8 @@ pub(crate) struct Digests {
     identity: (String, [u8; 32]),
     /// `None` where the route decides, which compares whole requests.
     pub(crate) fingerprint: Option<[u8; 32]>,
+    /// Whether the route compares the whole body. It does not compare what a derived key leaves out by name.
+    pub(crate) leaves_body_to_route: bool,
 }
 
 impl Digests {
@@ -158,7 +160,11 @@ impl Digests {
         let key = key_of(&tracking, request).ok()?.expose().to_owned();
         let parts = Some(&tracking.fingerprint).filter(|parts| !parts.is_empty());
         let fingerprint = parts.and_then(|parts| hash(parts));
-        Some(Self { identity: (key, hash(&tracking.scope)?), fingerprint })
+        let omits = |part: &Part| matches!(part, Part::JsonWithout(_) | Part::FormWithout(_));
+        let has_omissions =
+            matches!(&tracking.key, KeySource::Derived(parts) if parts.iter().any(omits));
+        let leaves_body_to_route = fingerprint.is_none() && !has_omissions;
+        Some(Self { identity: (key, hash(&tracking.scope)?), fingerprint, leaves_body_to_route })
     }
 }
 
@@ -219,7 +225,7 @@ fn pairs(body: &Value, at: &str) -> Vec<Pair> {
 }
 
 /// JSON pointers to all numbers and strings.
-fn values(body: &Value) -> Vec<String> {
+pub(crate) fn values(body: &Value) -> Vec<String> {
     let mut found = Vec::new();
     let mut pending = vec![(String::new(), body)];
     while let Some((at, value)) = pending.pop() {
@@ -248,6 +254,7 @@ mod tests {
         let digests = |key: &str, fingerprint: Option<u8>| Digests {
             identity: (key.to_owned(), [0; 32]),
             fingerprint: fingerprint.map(|byte| [byte; 32]),
+            leaves_body_to_route: fingerprint.is_none(),
         };
         let check = |[one, other, third]: [(&str, Option<u8>); 3], expected: bool| {
             let [one, other, third] = [one, other, third].map(|(key, print)| digests(key, print));

@@ -24,10 +24,10 @@ use crate::component::{LoadArgs, Purpose, print_warnings};
 use crate::diff::differences;
 use crate::evaluation::evaluate;
 use crate::failure::Failure;
-use crate::ignored_parts::{ADVICE, IgnoredParts};
 use crate::progress::with_progress;
 use crate::recorded::RecordedRequest;
 use crate::requests::read_all;
+use crate::twins::{ADVICE, Twins};
 use crate::watcher::SourceWatcher;
 
 #[derive(Args)]
@@ -150,7 +150,7 @@ fn path_with_this_program() -> anyhow::Result<OsString> {
 async fn warn(plugin: &Plugin, requests: Vec<RecordedRequest>) {
     let requests: Vec<Arc<Request>> =
         requests.iter().map(|recorded| recorded.view(plugin)).collect();
-    if let Some(problem) = IgnoredParts::find(plugin, &requests).await.problem() {
+    if let Some(problem) = Twins::of(plugin, &requests).await.problem(plugin.manifest()) {
         print_stderr(format_args!("warning: {problem}. {ADVICE}"));
     }
     if plugin.manifest().needs.body {

@@ -17,7 +17,6 @@ mod dev;
 mod diff;
 mod evaluation;
 mod failure;
-mod ignored_parts;
 mod inspect;
 mod interface;
 mod jsonl;
@@ -32,6 +31,7 @@ mod run;
 mod same_keys;
 mod shown;
 mod templates;
+mod twins;
 mod watcher;
 
 use clap::{Args, Subcommand};
@@ -54,8 +54,8 @@ Examples:
       Size, digest, what it imports and exports. Nothing is run.
   oncegate plugin check my.wasm --config '{\"header\":\"X-Order\"}'
       Everything that loading it would check: imports, interface, configuration, limits, and that
-      two fresh instances agree. Exit code 2 with the rule, the number and the way out. It warns when
-      two different orders get one key, or a fingerprint ignores the method, the path or the query.
+      two fresh instances agree. Exit code 2 with the rule, the number and the way out. It also changes
+      sample requests, one thing at a time, and prints the changes that make no difference to the plugin.
       Add requests.jsonl to try that with your own requests.
   oncegate plugin run my.wasm requests.jsonl
       What it decides about each request, and what the key is made from. A line is one request:

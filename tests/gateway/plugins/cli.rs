@@ -63,12 +63,32 @@ fn check_names_what_is_in_neither_key_nor_scope_nor_fingerprint() {
         (r#"{"key":["json:/order","path"],"scope":["method"],"fingerprint":["query"]}"#, None),
         (r#"{"key":["json:/order"],"fingerprint":["path","query"]}"#, Some("the method")),
         (r#"{"key":["json:/order"],"fingerprint":["method","query"]}"#, Some("the path")),
-        (r#"{"key":["header:x-order"],"fingerprint":["method"]}"#, Some("the path and the query")),
+        (
+            r#"{"key":["header:x-order"],"fingerprint":["method","body"]}"#,
+            Some("the path and the query"),
+        ),
+        (r#"{"key":["header:x-order"],"fingerprint":["method","path","query"]}"#, Some("the body")),
     ] {
         let (printed, warnings) = check(&component, config, &[]);
         let named = warnings.split_once("ignores ").and_then(|(_, rest)| rest.split(':').next());
         assert_eq!(named, expected, "{config}: {warnings}");
         assert!(!printed.contains("no request got a key"), "{config}: {printed}");
+    }
+}
+
+#[test]
+fn check_lists_the_changes_that_make_no_difference() {
+    for (component, config, expected) in [
+        ("builtin:composite", r#"{"key":["header:x-order"]}"#, "Each makes a difference"),
+        ("builtin:header-key", "{}", "These make no difference: the header x-order"),
+        (
+            "builtin:fingerprint",
+            r#"{"parts":["body-json"],"ignore":["/total"]}"#,
+            "These make no difference: the field /total and the header x-order",
+        ),
+    ] {
+        let (printed, _) = check(component, config, &[]);
+        assert!(printed.contains(&format!("one at a time. {expected}\n")), "{config}: {printed}");
     }
 }
 

@@ -1,0 +1,142 @@
+//! Finds out which changes of a request make no difference to a plugin.
+//!
+//! A *twin* is a request with exactly one change. If it has the key and the fingerprint of the original, it gets
+//! the original's response and does not run. The list of parts cannot show this, because a plugin may put the
+//! path or the body into a text of its own. So the plugin is asked about each twin.
+
+mod body;
+mod change;
+mod head;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use oncegate_plugin_host::{Manifest, Plugin, Request};
+
+use self::change::{Change, Position};
+use crate::collisions::Digests;
+
+/// How many requests with a key are changed.
+const REQUESTS_MAX: usize = 50;
+/// How many fields or headers a line lists.
+const LISTED_MAX: usize = 8;
+
+/// The attribute of a manifest that lists what the plugin ignores on purpose.
+const IGNORES: &str = "ignores";
+
+/// What to do about [`Twins::problem`].
+pub(crate) const ADVICE: &str = "Leave `fingerprint` empty, so that the route compares the whole \
+    request, or add the missing parts to it. If you ignore them on purpose, list them in the manifest \
+    attribute `ignores`, as in \"query, body\".";
+
+/// What the twins of some requests have shown.
+#[derive(Default)]
+pub(crate) struct Twins {
+    /// How many were tried. None is, unless a request gets a key.
+    pub(crate) tried: usize,
+    /// The changes that made no difference to at least one request.
+    ignored: BTreeSet<Change>,
+}
+
+impl Twins {
+    pub(crate) async fn of(plugin: &Plugin, requests: &[Arc<Request>]) -> Self {
+        let paths: BTreeSet<&str> = requests.iter().map(|request| request.path.as_str()).collect();
+        let (mut twins, mut with_key) = (Self::default(), 0);
+        for request in requests {
+            let Some(original) = Digests::of(plugin, request).await else { continue };
+            for (change, twin) in head::twins(request, &paths) {
+                // The route's own fingerprint has all of these, except headers.
+                let is_compared =
+                    original.fingerprint.is_none() && !matches!(change, Change::Header(_));
+                twins.tried += 1;
+                if !is_compared
+                    && Digests::of(plugin, &Arc::new(twin)).await.as_ref() == Some(&original)
+                {
+                    twins.ignored.insert(change);
+                }
+            }
+            twins.try_bodies(plugin, request).await;
+            with_key += 1;
+            if with_key == REQUESTS_MAX {
+                break;
+            }
+        }
+        twins
+    }
+
+    async fn try_bodies(&mut self, plugin: &Plugin, request: &Request) {
+        let digests = async |body: Vec<u8>| {
+            let request = Request { body: body.into(), ..request.with_route(&request.route) };
+            Digests::of(plugin, &Arc::new(request)).await
+        };
+        let is_ignored = async |pair: body::Pair| {
+            let original = digests(pair.original).await?;
+            Some(!original.leaves_body_to_route && digests(pair.twin).await == Some(original))
+        };
+        let (mut ignored, mut has_significant, mut late) = (Vec::new(), false, None);
+        for (change, pair) in body::twins(request) {
+            self.tried += 1;
+            match is_ignored(pair.clone()).await {
+                Some(true) => ignored.push(change),
+                Some(false) => (has_significant, late) = (true, Some(pair)),
+                None => {}
+            }
+        }
+        if !has_significant && !ignored.is_empty() {
+            ignored = vec![Change::Body];
+        }
+        // A change that counts in a short body must also count in a long one.
+        if let Some(pair) = late.filter(|pair| pair.original.len() <= body::PIECE_BYTES) {
+            self.tried += 1;
+            if is_ignored(body::lengthened(request, &pair)).await == Some(true) {
+                ignored.push(Change::BodyAt(Position::AfterFirstPiece));
+            }
+        }
+        self.ignored.extend(ignored);
+    }
+
+    /// How many changes were tried, and which of them make no difference.
+    pub(crate) fn summary(&self) -> String {
+        let mut names: Vec<String> = Vec::new();
+        let (mut fields, mut headers) = (0, 0);
+        for change in &self.ignored {
+            fields += usize::from(matches!(change, Change::Field(_)));
+            headers += usize::from(matches!(change, Change::Header(_)));
+            let count = if let Change::Header(_) = change { headers } else { fields };
+            if count <= LISTED_MAX {
+                names.push(change.to_string());
+            }
+        }
+        let unlisted = self.ignored.len() - names.len();
+        names.extend((unlisted > 0).then(|| format!("{unlisted} more")));
+        match listed(&names) {
+            Some(names) => {
+                format!("{} tried, one at a time. These make no difference: {names}", self.tried)
+            }
+            None => format!("{} tried, one at a time. Each makes a difference", self.tried),
+        }
+    }
+
+    /// What is ignored without a declaration, and what follows from it.
+    pub(crate) fn problem(&self, manifest: &Manifest) -> Option<String> {
+        let declared = manifest.attributes.iter().filter(|(name, _)| name == IGNORES);
+        let declared: Vec<&str> =
+            declared.flat_map(|(_, list)| list.split(',').map(str::trim)).collect();
+        let is_undeclared =
+            |change: &&Change| change.declared_as().is_some_and(|name| !declared.contains(&name));
+        let names: Vec<String> =
+            self.ignored.iter().filter(is_undeclared).map(Change::to_string).collect();
+        Some(format!(
+            "the fingerprint ignores {}: if two requests on one route differ only there, the second gets \
+             the response of the first and does not run",
+            listed(&names)?
+        ))
+    }
+}
+
+fn listed(names: &[String]) -> Option<String> {
+    Some(match names.split_last()? {
+        (only, []) => only.clone(),
+        (last, others) => format!("{} and {last}", others.join(", ")),
+    })
+}
