@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crate::auth::{ApiKeys, CertificateName, JwtAlgorithm};
 use crate::json::JsonPointer;
+use crate::tenant::TenantField;
 use crate::upstream_settings::Upstream;
 
 /// A named authenticator, `[auth.NAME]`.
@@ -15,8 +16,17 @@ pub struct Authenticator {
     pub name: String,
     /// The authentication method.
     pub proof: AuthMethod,
+    /// The setting `tenant`, sorted and without duplicates. `None` if the policy does not have it.
+    pub tenant: Option<Vec<TenantField>>,
     /// The policy file that defines it.
     pub declared_in: PathBuf,
+}
+
+impl Authenticator {
+    /// The claims or fields that are part of the caller, beside the principal.
+    pub fn tenant_fields(&self) -> &[TenantField] {
+        self.tenant.as_deref().unwrap_or_default()
+    }
 }
 
 /// An authentication method.

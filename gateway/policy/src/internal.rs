@@ -24,6 +24,7 @@ pub use crate::starter::setup::*;
 pub use crate::store_section::store_section;
 pub use crate::store_settings::{StoreSettings, postgres_database};
 pub use crate::store_url::{PostgresAddress, StoreAddress, is_embedded_store, is_postgres};
+pub use crate::tenant::{TenantField, USUAL_TENANT_CLAIMS};
 pub use crate::upstream_settings::Upstream;
 pub use crate::url::split_url;
 pub use crate::validate::webhooks::reads_webhook_ids;

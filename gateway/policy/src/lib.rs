@@ -64,6 +64,7 @@ mod store_settings;
 mod store_url;
 mod stream;
 mod template;
+mod tenant;
 pub mod upstream;
 mod upstream_settings;
 mod url;

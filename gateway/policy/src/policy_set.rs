@@ -15,13 +15,14 @@ use crate::authenticator::{AuthMethod, Authenticator, JwtKeys};
 use crate::contract::Contract;
 use crate::edition::Editions;
 use crate::guard::{Guard, Mode, record_lifetime};
-use crate::key_rule::{KeyRule, OldKeys, OldRuleUse, Overlap};
+use crate::key_rule::{KeyRule, OldKeys, OldRuleUse, Overlap, ScopeSource};
 use crate::matcher::RouteMatch;
 use crate::method::SAFE_METHODS;
 use crate::path::AmbiguousPaths;
 use crate::plugin::{Component, PluginSpec};
 use crate::problem_form::ProblemForm;
 use crate::resolve::{Found, PathRefusal, Resolved, Routed, Router, Routing};
+use crate::tenant::TenantField;
 use crate::upstream_settings::Upstream;
 
 /// The routes, upstreams, authenticators and plugins of one generation.
@@ -51,6 +52,12 @@ pub struct PolicySet {
 }
 
 impl PolicySet {
+    /// The setting `tenant` of the scope's authenticator.
+    pub fn tenant_fields(&self, scope: &ScopeSource) -> &[TenantField] {
+        let auth = scope.auth().and_then(|name| self.auths.get(name));
+        auth.map(Authenticator::tenant_fields).unwrap_or_default()
+    }
+
     /// Returns the most specific route for a request.
     ///
     /// `path` must be [`canonical`](crate::path::canonical); [`PolicySet::resolve`] takes a client's

@@ -14,6 +14,7 @@ mod graphql;
 mod graphql_inline;
 mod media_type;
 mod only_forms;
+mod tenants;
 mod unusual_bodies;
 
 use oncegate_test_support::policy::{OPERATION, PAYMENTS};

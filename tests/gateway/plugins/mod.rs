@@ -13,6 +13,7 @@ mod registry;
 mod released;
 mod settle;
 mod versions;
+mod whole_body;
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};

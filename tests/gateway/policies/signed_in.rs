@@ -2,42 +2,19 @@
 
 use std::path::Path;
 
-use oncegate_test_support::issuer::{Issuer, seconds_from_now};
+use oncegate_test_support::issuer::{Issuer, Provider, seconds_from_now};
 use oncegate_test_support::{Policy, Reply, Request, Route, StoreKind, Upstream, World};
 use serde_json::json;
 
 use super::init::{oncegate_in, serve, start};
 
-/// A stand-in for an OpenID provider. Its key set is on another server.
-struct Provider {
-    signer: Issuer,
-    discovery: Upstream,
-    keys: Upstream,
+/// The options of `init` for this recipe and provider.
+fn options(provider: &Provider, api: &str) -> String {
+    format!("--api {api} --caller jwt --issuer {} --audience payments", provider.url())
 }
 
-impl Provider {
-    async fn start() -> Self {
-        let (discovery, keys) = (Upstream::start().await, Upstream::start().await);
-        let provider = Self { signer: Issuer::new("a"), discovery, keys };
-        let set = Issuer::key_set(&[&provider.signer]);
-        provider.keys.always(move |_| Reply::status(200).json(&set));
-        provider.announce(&provider.keys.url());
-        provider
-    }
-
-    fn announce(&self, keys: &str) {
-        let document = json!({ "issuer": self.discovery.url(), "jwks_uri": keys }).to_string();
-        self.discovery.always(move |_| Reply::status(200).json(&document));
-    }
-
-    fn options(&self, api: &str) -> String {
-        format!("--api {api} --caller jwt --issuer {} --audience payments", self.discovery.url())
-    }
-
-    fn bearer(&self, user: &str, lasts_s: i64) -> String {
-        let claims = json!({ "iss": self.discovery.url(), "exp": seconds_from_now(lasts_s) });
-        format!("Bearer {}", self.signer.token_with(user, claims))
-    }
+fn bearer(provider: &Provider, user: &str, lasts_s: i64) -> String {
+    provider.bearer(user, json!({ "exp": seconds_from_now(lasts_s) }))
 }
 
 fn order(credential: &str) -> Request {
@@ -47,14 +24,15 @@ fn order(credential: &str) -> Request {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_key_belongs_to_the_user_and_a_bad_token_passes_only_without_one() {
     let (provider, api) = (Provider::start().await, Upstream::start().await);
-    let (gateway, _directory) = serve(&api.url(), &provider.options("json")).await;
-    let first = gateway.send(order(&provider.bearer("ana", 600))).await;
-    gateway.send(order(&provider.bearer("ana", 900))).await.is_replay_of(&first);
-    gateway.send(order(&provider.bearer("ben", 600))).await.is_fresh(201);
+    let (gateway, _directory) = serve(&api.url(), &options(&provider, "json")).await;
+    let first = gateway.send(order(&bearer(&provider, "ana", 600))).await;
+    gateway.send(order(&bearer(&provider, "ana", 900))).await.is_replay_of(&first);
+    gateway.send(order(&bearer(&provider, "ben", 600))).await.is_fresh(201);
     assert_eq!(provider.discovery.the_run().target, "/.well-known/openid-configuration");
 
     let forged = Issuer::new("a").token_with("ana", json!({ "iss": provider.discovery.url() }));
-    for bad in [provider.bearer("ana", -60), format!("Bearer {forged}"), "Basic YTpi".to_owned()] {
+    for bad in [bearer(&provider, "ana", -60), format!("Bearer {forged}"), "Basic YTpi".to_owned()]
+    {
         gateway.send(order(&bad)).await.is_problem(401, "not-authenticated", "same-key");
         let refresh = Request::post("/refresh").header("Authorization", bad).json("{}");
         assert_eq!(gateway.send(refresh).await.outcome(), Some("unprotected"));
@@ -68,9 +46,9 @@ async fn a_key_belongs_to_the_user_and_a_bad_token_passes_only_without_one() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_key_in_the_body_is_refused_with_a_bad_token() {
     let (provider, api) = (Provider::start().await, Upstream::start().await);
-    let (gateway, _directory) = serve(&api.url(), &provider.options("graphql")).await;
+    let (gateway, _directory) = serve(&api.url(), &options(&provider, "graphql")).await;
     let call = |query: &str| Request::post("/graphql").json(&json!({ "query": query }).to_string());
-    let expired = |query: &str| call(query).header("Authorization", provider.bearer("ana", -60));
+    let expired = |query: &str| call(query).header("Authorization", bearer(&provider, "ana", -60));
     assert_eq!(gateway.send(expired("mutation Pay { pay }")).await.status, 401);
     let long = format!("{}mutation Pay {{ pay }}", " ".repeat(70_000));
     assert_eq!(gateway.send(expired(&long)).await.status, 401);
@@ -110,8 +88,8 @@ async fn a_bad_credential_passes_only_by_missing_scope_and_never_with_a_key_made
 async fn discovery_does_not_lead_to_plain_http_on_another_host() {
     let (provider, api) = (Provider::start().await, Upstream::start().await);
     provider.announce(&provider.keys.url().replace("127.0.0.1", "localhost"));
-    let (gateway, _directory) = serve(&api.url(), &provider.options("json")).await;
-    let answer = gateway.send(order(&provider.bearer("ana", 600))).await;
+    let (gateway, _directory) = serve(&api.url(), &options(&provider, "json")).await;
+    let answer = gateway.send(order(&bearer(&provider, "ana", 600))).await;
     answer.is_problem(503, "auth-unavailable", "same-key");
     gateway.until_logged("not a host name with https://").await;
     assert_eq!((provider.keys.runs(), api.runs()), (0, 0));
@@ -121,19 +99,66 @@ async fn discovery_does_not_lead_to_plain_http_on_another_host() {
 async fn records_survive_the_change_from_authorization_to_jwt() {
     let (provider, api) = (Provider::start().await, Upstream::start().await);
     let (gateway, directory) = serve(&api.url(), "--api json --caller authorization").await;
-    let token = provider.bearer("ana", 600);
+    let token = bearer(&provider, "ana", 600);
     let before = gateway.send(order(&token)).await;
     gateway.terminate().await;
 
-    let line = format!("init --force --upstream {} {}", api.url(), provider.options("json"));
+    let line = format!("init --force --upstream {} {}", api.url(), options(&provider, "json"));
     let replaced = oncegate_in(directory.path(), &line);
     assert!(replaced.out.contains("`overlap`") && replaced.err.is_empty(), "{replaced:?}");
     let gateway = start(directory.path()).await;
     gateway.send(order(&token)).await.is_replay_of(&before);
-    let after = gateway.send(order(&provider.bearer("ben", 600))).await;
-    gateway.send(order(&provider.bearer("ben", 900))).await.is_replay_of(&after);
+    let after = gateway.send(order(&bearer(&provider, "ben", 600))).await;
+    gateway.send(order(&bearer(&provider, "ben", 900))).await.is_replay_of(&after);
     assert_eq!(api.runs(), 2);
     assert_eq!(gateway.send(Request::post("/login").key("a")).await.status, 201);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_user_can_name_further_claims_and_is_told_when_a_new_file_drops_one() {
+    let (provider, api) = (Provider::start().await, Upstream::start().await);
+    let further = "--tenant https://shop.example/team --tenant /o/id";
+    let (gateway, directory) =
+        serve(&api.url(), &format!("{} {further}", options(&provider, "json"))).await;
+    for claims in [
+        json!({}),
+        json!({ "org_id": "a" }),
+        json!({ "o": { "id": "a" } }),
+        json!({ "https://shop.example/team": "a" }),
+        json!({ "https://shop.example/team": "b" }),
+    ] {
+        let first = gateway.send(order(&provider.bearer("ana", claims.clone()))).await;
+        gateway
+            .send(order(&provider.bearer("ana", claims)))
+            .await
+            .is_replay_of(first.is_fresh(201));
+    }
+    let line = format!("init --force --upstream {} {}", api.url(), options(&provider, "json"));
+    let replaced = oncegate_in(directory.path(), &line);
+    assert!((replaced.out + &replaced.err).contains("name them with --tenant"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_field_of_userinfo_can_name_the_tenant() {
+    let (me, api) = (Upstream::start().await, Upstream::start().await);
+    let options = format!(
+        "--api json --caller authorization --userinfo {}/me --tenant /session/org",
+        me.url()
+    );
+    let (gateway, _directory) = serve(&api.url(), &options).await;
+    for (organization, expected) in
+        [("1", "fresh"), ("2", "fresh"), ("null", "fresh"), ("1", "replayed"), ("null", "replayed")]
+    {
+        me.next(
+            Reply::status(200)
+                .json(&format!(r#"{{"id": 7, "session": {{"org": {organization}}}}}"#)),
+        );
+        assert_eq!(
+            gateway.send(order("Bearer t")).await.outcome(),
+            Some(expected),
+            "{organization}"
+        );
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -223,6 +248,8 @@ fn init_fits_the_policy_to_the_answers_or_says_what_is_wrong() {
         ("json --caller anyone --userinfo /me".to_owned(), 2, "needs the credential"),
         ("graphql --caller cookie:id --userinfo /me".to_owned(), 2, "has no effect"),
         ("json --caller cookie:id --userinfo /me --user-id a.b".to_owned(), 2, "JSON pointer"),
+        ("json --caller authorization --tenant org_id".to_owned(), 2, "--tenant: needs"),
+        (beside("json --caller jwt --tenant /a~b"), 2, "--tenant: must be a JSON pointer"),
         ("webhooks --key-header X-Once".to_owned(), 2, "reads Idempotency-Key"),
         ("json --caller anyone --key-header X-Api-Key".to_owned(), 2, "belongs in --caller"),
     ] {

@@ -11,6 +11,8 @@ use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as 
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use crate::upstream::{Reply, Upstream};
+
 use crate::gateway::replace_file;
 
 /// The default `iss` claim.
@@ -89,6 +91,45 @@ impl Issuer {
             format!("{}.{}", part(head.to_string()), part(Value::from(claims).to_string()));
         let signature = self.key.sign(&SystemRandom::new(), message.as_bytes()).expect("signed");
         format!("{message}.{}", BASE64URL.encode(signature))
+    }
+}
+
+/// A stand-in for an OpenID provider. Its key set is on another server.
+pub struct Provider {
+    /// Signs its tokens.
+    pub signer: Issuer,
+    /// Serves the discovery document.
+    pub discovery: Upstream,
+    /// Serves the key set.
+    pub keys: Upstream,
+}
+
+impl Provider {
+    /// Starts both servers.
+    pub async fn start() -> Self {
+        let (discovery, keys) = (Upstream::start().await, Upstream::start().await);
+        let provider = Self { signer: Issuer::new("a"), discovery, keys };
+        let set = Issuer::key_set(&[&provider.signer]);
+        provider.keys.always(move |_| Reply::status(200).json(&set));
+        provider.announce(&provider.keys.url());
+        provider
+    }
+
+    /// The `iss` of its tokens.
+    pub fn url(&self) -> String {
+        self.discovery.url()
+    }
+
+    /// Lets the discovery document name this address for the key set.
+    pub fn announce(&self, keys: &str) {
+        let document = json!({ "issuer": self.url(), "jwks_uri": keys }).to_string();
+        self.discovery.always(move |_| Reply::status(200).json(&document));
+    }
+
+    /// A value for `Authorization`, with a new token that also has these claims.
+    pub fn bearer(&self, user: &str, mut claims: Value) -> String {
+        claims["iss"] = self.url().into();
+        format!("Bearer {}", self.signer.token_with(user, claims))
     }
 }
 

@@ -195,6 +195,7 @@ fn answers(init: &Init, can_ask: bool) -> Result<(Starter, Setup), Failure> {
         false => CALLER.answer(init.caller.as_deref(), str::parse)?,
     };
     setup.user_check = init.user.answer(&caller, can_ask)?;
+    setup.tenant = init.user.tenant(setup.user_check.as_ref())?;
     match init.key_header.as_deref().map(parse_key_header) {
         Some(Ok(header)) => setup.key_header = Some(header),
         Some(Err(rule)) => return Err(Failure::Invalid(format!("--key-header: {rule}"))),

@@ -11,6 +11,7 @@ use oncegate_config::table::table;
 use crate::auth::{CertificateName, JwtAlgorithm};
 use crate::headers::Header;
 use crate::json::JsonPointer;
+use crate::tenant::TenantField;
 
 table! {
     /// `[auth.NAME]`: one of these
@@ -58,6 +59,13 @@ table! {
         },
         /// The claim that names the caller. Its value is text or a whole number.
         "claim" => claim: String { default "sub"; },
+        /// The claims that say for which organization or tenant the user acts. Each tenant of a user has its
+        /// own keys. A token may lack any of these claims.
+        "tenant" => tenant: List<TenantField> {
+            absent "none, with a warning if tokens have a usual tenant claim";
+            see "[Tenants](scopes.md#tenants)";
+            example ["org_id"];
+        },
     }
 }
 
@@ -139,6 +147,12 @@ table! {
         "principal" => principal: PrincipalField {
             required ": the part of the service's answer that names the caller";
             example "X-Account";
+        },
+        /// The fields of that JSON which say for which organization or tenant the user acts. Each tenant of
+        /// a user has its own keys.
+        "tenant" => tenant: List<TenantField> {
+            see "[Tenants](scopes.md#tenants)";
+            example ["/session/activeOrganizationId"];
         },
         /// Whether `X-Forwarded-Uri` has the path as the client sent it, for a service that checks
         /// signatures. Its rules for paths must then handle every spelling.

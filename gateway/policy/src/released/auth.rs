@@ -109,11 +109,14 @@ impl Authenticator {
         Some(authenticator!(auth => Self { proof: AuthMethod::of(&auth.proof, convert)? }))
     }
 
+    /// `loaded` has the settings that this type lacks.
     pub(super) fn to_own(
         &self,
+        loaded: Option<&OwnAuthenticator>,
         convert: impl Fn(&Upstream) -> Arc<OwnUpstream>,
     ) -> OwnAuthenticator {
-        authenticator!(self => OwnAuthenticator { proof: self.proof.to_own(convert) })
+        let tenant = loaded.and_then(|loaded| loaded.tenant.clone());
+        authenticator!(self => OwnAuthenticator { proof: self.proof.to_own(convert), tenant })
     }
 }
 

@@ -167,7 +167,9 @@ impl From<&PolicySet> for own::PolicySet {
     fn from(policy: &PolicySet) -> Self {
         let upstream = |one: &Upstream| one.to_own(policy.loaded.upstreams.get(&one.name));
         let upstreams = map_values(&policy.upstreams, |one| upstream(one));
-        let auths = map_values(&policy.auths, |auth| auth.to_own(upstream));
+        let auths = map_values(&policy.auths, |auth| {
+            auth.to_own(policy.loaded.auths.get(&auth.name), upstream)
+        });
         let convert = |route: &Arc<Route>| {
             let loaded = policy.loaded.guard_of(&route.operation);
             let guard = route.guard.as_ref().map(|guard| guard.to_own(loaded));

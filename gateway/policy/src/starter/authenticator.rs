@@ -11,6 +11,7 @@ use crate::address::is_public;
 use crate::auth::ALGORITHMS;
 use crate::json::JsonPointer;
 use crate::quick::PRIVATE_NETWORKS;
+use crate::tenant::{TenantField, USUAL_TENANT_CLAIMS};
 use crate::upstream::Endpoint;
 use crate::url::split_url;
 
@@ -89,11 +90,37 @@ impl Userinfo {
 }
 
 /// The tables of the authenticator. `app` is the name of the application's upstream.
-pub(super) fn text(check: &UserCheck, caller: &Caller, app: &str) -> String {
-    match check {
-        UserCheck::Jwt(issuer, audiences) => jwt(issuer, audiences),
-        UserCheck::Userinfo(userinfo, field) => forward(userinfo, field.as_ref(), caller, app),
-    }
+pub(super) fn text(
+    check: &UserCheck,
+    tenant: &[TenantField],
+    caller: &Caller,
+    app: &str,
+) -> String {
+    let named = tenant.iter().map(TenantField::name);
+    let (table, tenant, endpoint): (_, Vec<&str>, _) = match check {
+        UserCheck::Jwt(issuer, audiences) => {
+            let further = named.filter(|name| !USUAL_TENANT_CLAIMS.contains(name));
+            let claims = USUAL_TENANT_CLAIMS.into_iter().chain(further);
+            (jwt(issuer, audiences), claims.collect(), Some(&issuer.endpoint))
+        }
+        UserCheck::Userinfo(userinfo, field) => {
+            let table = forward(userinfo, field.as_ref(), caller, app);
+            (table, named.collect(), userinfo.endpoint.as_ref())
+        }
+    };
+    let tenant = match tenant.is_empty() {
+        true => {
+            "# If a user can act for several organizations, name the field that says for which:\n\
+                 # tenant = [\"/organization/id\"]\n"
+                .to_owned()
+        }
+        false => format!(
+            "# A user has separate keys in each organization or tenant that one of these names.\n\
+             tenant = {}\n",
+            Array::from_iter(tenant)
+        ),
+    };
+    table + &tenant + &endpoint.map(provider).unwrap_or_default()
 }
 
 fn jwt(issuer: &Issuer, audiences: &[String]) -> String {
@@ -113,7 +140,7 @@ fn jwt(issuer: &Issuer, audiences: &[String]) -> String {
     if is_cognito && !audiences.iter().any(|audience| audience.contains("://")) {
         text += "audience_claim = \"client_id\"  # for Cognito's access tokens; its ID tokens have \"aud\"\n";
     }
-    text + &provider(&issuer.endpoint)
+    text
 }
 
 fn forward(userinfo: &Userinfo, field: Option<&JsonPointer>, caller: &Caller, app: &str) -> String {
@@ -124,12 +151,11 @@ fn forward(userinfo: &Userinfo, field: Option<&JsonPointer>, caller: &Caller, ap
         "\n# Before each write, the gateway asks this endpoint who the user is. A key belongs to that user, also\n\
          # with a new token or session.\n\
          [auth.{NAME}.forward]\nupstream = {}\npath = {}\nheaders = {}\n\
-         principal = {}  # a field that no two users share\n{}",
+         principal = {}  # a field that no two users share\n",
         quoted(if userinfo.endpoint.is_some() { PROVIDER } else { app }),
         quoted(&userinfo.path),
         headers.into_iter().flatten().collect::<Array>(),
         quoted(&format!("json:{field}")),
-        userinfo.endpoint.as_ref().map(provider).unwrap_or_default(),
     )
 }
 

@@ -135,6 +135,10 @@ impl Change<'_> {
         if was.scope != guard.scope && !is_now_verified {
             return Err("had another caller");
         }
+        let tenant = self.new.tenant_fields(&guard.scope);
+        if !self.old.tenant_fields(&was.scope).iter().all(|field| tenant.contains(field)) {
+            return Err("had further entries in `tenant`: name them with --tenant");
+        }
         let is_renamed = route.operation != successor.operation;
         if !is_renamed
             && route.matcher.path.param_names() != successor.matcher.path.param_names()

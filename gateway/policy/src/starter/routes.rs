@@ -13,6 +13,7 @@ use super::receipts::{self, ReceiptHandler};
 use super::recipe::Recipe;
 use super::{caller, key_header};
 use crate::quick::PRIVATE_NETWORKS;
+use crate::tenant::TenantField;
 use crate::upstream::Endpoint;
 
 /// The name of the upstream in every recipe.
@@ -27,6 +28,7 @@ pub(super) struct Answers<'a> {
     /// `None` keeps the scopes of the recipes.
     pub(super) caller: Option<&'a Caller>,
     pub(super) user_check: Option<&'a UserCheck>,
+    pub(super) tenant: &'a [TenantField],
     pub(super) key_header: Option<&'a str>,
     pub(super) declared_key_headers: &'a HashMap<String, String>,
     pub(super) sender: &'a str,
@@ -127,7 +129,7 @@ pub(super) fn join(parts: &[Part], answers: Answers<'_>) -> Result<Joined, Strin
     }
     used.check(answers)?;
     if let Some((check, caller)) = answers.user_check.zip(answers.caller) {
-        joined.text += &authenticator::text(check, caller, UPSTREAM);
+        joined.text += &authenticator::text(check, answers.tenant, caller, UPSTREAM);
     }
     Ok(joined)
 }

@@ -18,6 +18,7 @@ pub use super::recipe::{RECIPES, Recipe};
 use super::routes::{self, Answers, Joined};
 use super::{edit, overlap};
 use crate::loader::{LoadedConfig, load_generated};
+use crate::tenant::TenantField;
 
 /// The sections that find or open stored records. With other ones, finished requests would run
 /// again or become unknown.
@@ -31,6 +32,8 @@ pub struct Setup {
     pub keeps_scopes: bool,
     /// Without it, a key belongs to the caller's credential itself.
     pub user_check: Option<UserCheck>,
+    /// The claims or fields that name the tenant, beside the usual claims of a JWT.
+    pub tenant: Vec<TenantField>,
     /// The header that clients send in place of `Idempotency-Key`.
     pub key_header: Option<String>,
     /// The key headers that an OpenAPI document declares, by the name of the operation.
@@ -145,6 +148,7 @@ pub(super) fn join(starter: &Starter, setup: &Setup) -> Result<Joined, String> {
         upstream: &starter.upstream,
         caller: Some(&starter.caller).filter(|_| !setup.keeps_scopes),
         user_check: setup.user_check.as_ref(),
+        tenant: &setup.tenant,
         key_header: setup.key_header.as_deref(),
         declared_key_headers: &setup.declared_key_headers,
         sender: starter.sender,

@@ -1,7 +1,7 @@
 //! Validates `[auth.NAME]`.
 
 use oncegate_config::error::Place;
-use oncegate_config::reader::{At, Report};
+use oncegate_config::reader::{At, Field, List, Report};
 
 use super::references::{References, path_in, resolve_path};
 use crate::auth::ApiKeys;
@@ -10,6 +10,7 @@ use crate::document::auth::{
     ApiKeyDocument, AuthDocument, ForwardAuthDocument, JwtDocument, JwtKeysField, PrincipalField,
 };
 use crate::path;
+use crate::tenant::{TENANT_FIELDS_MAX, TenantField};
 
 /// Returns `None` for an invalid authenticator, after reporting the error.
 pub(super) fn authenticator(
@@ -30,17 +31,31 @@ pub(super) fn authenticator(
         report.problem(place, rule);
         return None;
     }
+    let mut tenant = None;
     let proof = if let Some(document) = document.jwt.value() {
+        tenant = tenant_fields(document.tenant.clone(), report);
         AuthMethod::Jwt(jwt(document, references, report)?)
     } else if let Some(document) = document.api_key.value() {
         AuthMethod::ApiKey(api_keys(document)?)
     } else if let Some(document) = document.forward.value() {
+        tenant = tenant_fields(document.tenant.clone(), report);
         AuthMethod::Forward(forward(document, references, report)?)
     } else {
         AuthMethod::ClientCertificate(document.client_certificate.value()?)
     };
     let declared_in = place.file().unwrap_or_default();
-    Some(Authenticator { name: name.to_owned(), proof, declared_in })
+    Some(Authenticator { name: name.to_owned(), proof, tenant, declared_in })
+}
+
+fn tenant_fields(field: Field<List<TenantField>>, report: &Report) -> Option<Vec<TenantField>> {
+    let At { value: List { items: mut fields, .. }, place } = field.given()?;
+    fields.sort_unstable_by(|one, other| one.pointer().cmp(other.pointer()));
+    fields.dedup();
+    if fields.len() > TENANT_FIELDS_MAX {
+        let rule = format!("must have at most {TENANT_FIELDS_MAX} entries, not {}", fields.len());
+        report.problem(&place, rule);
+    }
+    Some(fields)
 }
 
 fn jwt(document: JwtDocument, references: &References, report: &Report) -> Option<Jwt> {
@@ -84,14 +99,20 @@ fn forward(
     let upstream = document.upstream.given();
     let upstream = upstream.and_then(|name| references.upstream(&name, report));
     let path = document.path.given().and_then(|path| request_path(path, report));
+    let principal = match document.principal.value()? {
+        PrincipalField::Header(header) => PrincipalSource::Header(header.0),
+        PrincipalField::Json(pointer) => PrincipalSource::Json(pointer),
+    };
+    if let (PrincipalSource::Header(_), Some(place)) = (&principal, document.tenant.place()) {
+        let rule = "needs a `principal` in JSON, such as \"json:/id\". A service that names the caller in \
+                    a header can put the tenant into that header's value";
+        report.problem(place, rule);
+    }
     Some(ForwardAuth {
         upstream: upstream?,
         path: path?,
         headers: document.headers.value.items.into_iter().map(|header| header.0).collect(),
-        principal: match document.principal.value()? {
-            PrincipalField::Header(header) => PrincipalSource::Header(header.0),
-            PrincipalField::Json(pointer) => PrincipalSource::Json(pointer),
-        },
+        principal,
         raw_path: document.raw_path.value,
         timeout: document.timeout.value,
     })

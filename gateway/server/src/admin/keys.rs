@@ -32,7 +32,7 @@ use crate::base::clock::{format_timestamp, now};
 use crate::base::headers;
 use crate::base::owner::operation_of;
 use crate::exchange::gateway::Gateway;
-use crate::exchange::{DerivationSettings, identities_for_key};
+use crate::exchange::{DerivationSettings, callers_for_scope, identities_for_key};
 use crate::fleet::resolution::{
     self, Found, NotResolved, Resolver, fence_of, is_unreadable, is_unsettled, outcome_of,
     reason_of,
@@ -287,7 +287,10 @@ pub(super) async fn find(
     };
     let identities = identities_for_key(settings, route, scope, &key)
         .map_err(|rule| Rejection::field("scope", format!("must {rule}")))?;
-    let found = search::record(&gateway, &generation, route, &identities).await;
+    let callers = route.key_rule().map(|rule| callers_for_scope(settings, rule, scope));
+    let digests =
+        (label::key_digest(&gateway.namespace, key.expose()), &callers.unwrap_or_default()[..]);
+    let found = search::record_of_user(&gateway, &generation, route, &identities, digests).await;
     let record = in_full(&gateway, found).await?;
     Ok(Json(json!({
         "identity": record["identity"],

@@ -1,7 +1,9 @@
 //! What a route promises now, and the warnings about routes that promise less than their policy says.
 
+use std::collections::HashSet;
 use std::time::SystemTime;
 
+use oncegate_plugin_host::internal::cut_reads;
 use oncegate_policy::Mode;
 use oncegate_policy::internal::Route;
 use serde_json::{Value, json};
@@ -76,9 +78,37 @@ pub(super) fn warnings(gateway: &Gateway, generation: &Generation) -> Vec<Value>
     {
         all.push(warning(&operation, &format!("ran-twice-{}", cause.as_str()), &detail));
     }
+    for (operation, code, detail) in mistaken_requests(generation) {
+        all.push(warning(operation, code, &detail));
+    }
     let removed = gateway.fleet.history.removed_guards.load();
     for (operation, detail) in removed.warnings(&generation.coverage, SystemTime::now()) {
         all.push(warning(&operation, "guard-removed", &detail));
     }
     all
+}
+
+/// The authenticators and plugins that were seen to ignore a difference between requests. Each is reported once,
+/// for the first route that uses it.
+fn mistaken_requests(generation: &Generation) -> Vec<(&str, &'static str, String)> {
+    let (mut found, mut auths, mut plugins) = (Vec::new(), HashSet::new(), HashSet::new());
+    for route in &generation.policy.routes {
+        let (Some(guard), operation) = (&route.guard, route.operation.as_str()) else { continue };
+        let auth = guard.scope.auth().filter(|name| auths.insert(*name));
+        if let Some(detail) = auth.and_then(|name| generation.auth(name)?.ignored_tenant()) {
+            found.push((operation, "tenant-ignored", detail));
+        }
+        for name in
+            guard.plugins.iter().chain(&guard.settle.plugin).filter(|name| plugins.insert(*name))
+        {
+            for rule in generation.plugin(name).into_iter().flat_map(|plugin| cut_reads(plugin)) {
+                found.push((
+                    operation,
+                    "body-cut",
+                    format!("The plugin `{name}` has a mistake: {rule}."),
+                ));
+            }
+        }
+    }
+    found
 }

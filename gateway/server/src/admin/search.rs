@@ -1,5 +1,7 @@
 //! Finds the record of a key that an operator names.
 
+mod tenants;
+
 use std::time::Duration;
 
 use oncegate_core::{Identity, Record};
@@ -9,15 +11,48 @@ use oncegate_store::{Listing, ScanFilter};
 use super::rejection::{Rejection, failed};
 use crate::base::owner;
 use crate::exchange::gateway::Gateway;
+use crate::records::label::KeyDigest;
+use crate::records::overload::ScopeDigest;
 use crate::rules::generation::Generation;
 
-/// The time limit of the scan for a webhook. The commands of `oncegate` wait for 30 s.
+/// The time limit of a scan. The commands of `oncegate` wait for 30 s.
 const LISTING_TIME_MAX: Duration = Duration::from_secs(20);
 const PAGE_RECORDS: usize = 1000;
 
+/// As [`record`], also in the tenants of the user whose digests are `callers`.
+pub(super) async fn record_of_user(
+    gateway: &Gateway,
+    generation: &Generation,
+    route: &Route,
+    identities: &[Identity],
+    (key, callers): (KeyDigest, &[ScopeDigest]),
+) -> Result<(Identity, Record), Rejection> {
+    let found = record(gateway, generation, route, identities).await;
+    let guard = route.guard.as_ref();
+    let has_tenants =
+        guard.is_some_and(|it| !generation.policy.tenant_fields(&it.scope).is_empty());
+    let may_be_elsewhere = match &found {
+        Ok((_, record)) => owner::is_superseded(&record.claim.owner),
+        Err(rejection) => matches!(rejection, Rejection::NoRecord(_)),
+    };
+    if !has_tenants || !may_be_elsewhere {
+        return found;
+    }
+    match tokio::time::timeout(LISTING_TIME_MAX, tenants::record(gateway, route, key, callers))
+        .await
+    {
+        Ok(in_tenant) => in_tenant?.map_or(found, Ok),
+        Err(_elapsed) => {
+            let rule = "has no record for this user without a tenant, and the store is too large to search \
+                        the user's tenants in time. `oncegate explain` shows the identity of a request";
+            Err(Rejection::field("key", rule))
+        }
+    }
+}
+
 /// The first record under one of `identities`, which must not be empty. A key of another scope has
 /// other identities, so it looks like an unused key.
-pub(super) async fn record(
+async fn record(
     gateway: &Gateway,
     generation: &Generation,
     route: &Route,

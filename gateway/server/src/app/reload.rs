@@ -306,6 +306,7 @@ impl Reloader {
         let serving = self.gateway.generation.load_full();
         generation.since = at;
         generation.inherit_cache(&serving);
+        self.gateway.fleet.history.note_replacement(&serving, &generation).await;
         notes.extend(guards.notes.into_iter().chain(store_note));
         for note in &notes {
             tracing::warn!(note, "policy");

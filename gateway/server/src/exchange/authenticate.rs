@@ -7,18 +7,18 @@ use std::time::SystemTime;
 use http::request::Parts;
 
 use super::execution::stage::{Buffered, Exit};
+use super::keys::identity::CallerDetails;
 use super::request::context::Context;
 use crate::base::blocking_pool::is_large;
 use crate::base::problem::Problem;
+use crate::rules::auth::Authenticated;
 
 /// The authenticated caller.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Caller {
     /// The principal by the authenticator of the route's scope.
     pub(crate) principal: Option<String>,
-    /// The principal by the authenticator of the key overlap. If that one fails, the old rule finds
-    /// no key.
-    pub(crate) former: Option<String>,
+    pub(crate) details: CallerDetails,
     /// Why the credential was not accepted, on a route where the request may still pass without a key.
     pub(crate) refusal: Option<Box<Problem>>,
 }
@@ -68,10 +68,10 @@ async fn find(context: &Context, parts: &Parts) -> Result<Caller, Problem> {
     let guard = context.guard();
     let is_anonymous =
         |name: &str| context.generation.auth(name).is_some_and(|auth| auth.is_anonymous(parts));
-    let principal = match guard.scope.auth() {
+    let own = match guard.scope.auth() {
         Some(auth) if guard.forwards_without_scope() && is_anonymous(auth) => None,
-        Some(auth) => match Box::pin(principal_by(context, auth, parts)).await {
-            Ok(principal) => Some(principal),
+        Some(auth) => match Box::pin(run(context, auth, parts)).await {
+            Ok(found) => Some(found),
             Err(problem) if guard.forwards_without_scope() => {
                 return Ok(Caller { refusal: Some(Box::new(problem)), ..Caller::default() });
             }
@@ -81,16 +81,19 @@ async fn find(context: &Context, parts: &Parts) -> Result<Caller, Problem> {
     };
     let old = context.route.old_keys(SystemTime::now);
     let former = match old.and_then(|(old, _)| old.scope.auth()) {
-        Some(auth) if context.guard().scope.auth() == Some(auth) => principal.clone(),
-        Some(auth) => Box::pin(principal_by(context, auth, parts)).await.ok(),
+        Some(auth) if context.guard().scope.auth() == Some(auth) => own.clone(),
+        Some(auth) => Box::pin(run(context, auth, parts)).await.ok(),
         None => None,
     };
-    Ok(Caller { principal, former, refusal: None })
+    let [(principal, tenant), (former_principal, former_tenant)] = [own, former]
+        .map(|found| found.map(|found| (Some(found.principal), found.tenant)).unwrap_or_default());
+    let details = CallerDetails { tenant, former_principal, former_tenant };
+    Ok(Caller { principal, details, refusal: None })
 }
 
-async fn principal_by(context: &Context, auth: &str, parts: &Parts) -> Result<String, Problem> {
+async fn run(context: &Context, auth: &str, parts: &Parts) -> Result<Authenticated, Problem> {
     match context.generation.auth(auth) {
-        Some(auth) => auth.principal(parts, Some(&context.gateway.upstream)).await,
+        Some(auth) => auth.authenticate(parts, Some(&context.gateway.upstream)).await,
         None => {
             tracing::error!(auth, "a route names an authenticator that was not loaded");
             Err(Problem::AuthUnavailable)

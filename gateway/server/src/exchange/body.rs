@@ -48,13 +48,13 @@ pub(crate) async fn buffer(routed: Routed, caller: Caller) -> Result<Buffered, E
             return Err(Exit::Streamed(Box::new(request), why));
         }
     };
-    let Caller { principal, former, .. } = caller;
+    let Caller { principal, details, .. } = caller;
     let mut view = headless_view_of(context.operation().as_str(), &parts, params, principal, body);
     // The headers stay in the view until the request is sent. See `Buffered::take_headers`.
     view.headers = std::mem::take(&mut parts.headers);
     let view = context.adopt(view);
     let capture = context.start_capture(&view);
-    Ok(Buffered { view, context, parts, former, capture })
+    Ok(Buffered { view, context, parts, caller: details, capture })
 }
 
 /// Reads to the end of the body, unless the request is refused or forwarded without it.

@@ -22,7 +22,7 @@ use super::route::host_name;
 use crate::base::fingerprint::{LargeValues, fingerprint_of};
 use crate::base::pass_reason::PassReason;
 use crate::base::problem::Problem;
-use crate::rules::auth::Authenticator;
+use crate::rules::auth::{Authenticated, Authenticator, Tenant};
 use crate::rules::epoch;
 use crate::rules::generation::Generation;
 
@@ -105,14 +105,14 @@ pub async fn explain(
         explanation.ending = untracked("not guarded, or a safe method: streamed through");
         return Ok(explanation);
     };
-    let principal = match guard.scope.auth().and_then(|auth| generation.auth(auth)) {
+    let caller = match guard.scope.auth().and_then(|auth| generation.auth(auth)) {
         Some(auth)
             if known.is_none() && guard.forwards_without_scope() && auth.is_anonymous(&parts) =>
         {
             None
         }
-        Some(auth) => match principal_of(auth, &parts, known).await {
-            Ok(principal) => Some(principal),
+        Some(auth) => match authenticate(auth, &parts, known).await {
+            Ok(caller) => Some(caller),
             Err(why) => {
                 let mut why =
                     format!("the caller is not authenticated: {why} Name one with `--as`.");
@@ -125,6 +125,7 @@ pub async fn explain(
         },
         None => None,
     };
+    let (principal, tenant) = caller.map(|it| (Some(it.principal), it.tenant)).unwrap_or_default();
     let view = view_of(route.operation.as_str(), &parts, matched.params, principal, body);
     if let Some((plugin, verifier)) = generation.verifier(guard) {
         // A captured request soon has an old timestamp, so the explanation goes on after a refusal.
@@ -152,7 +153,7 @@ pub async fn explain(
                 check_derived_key(&parts).map_err(|problem| problem.message())?;
             }
             let by = explanation.plugins.last().map(|(name, _)| name.clone()).unwrap_or_default();
-            track(generation, &route, guard, by, &output)
+            track(generation, &route, guard, by, &PluginOutput { tenant, ..output })
         }
         Err(NoKey::Unprotected(PassReason::MissingKey)) => {
             untracked("no plugin found a key; missing_key = forward")
@@ -195,16 +196,16 @@ fn describe_decision(
     }
 }
 
-async fn principal_of(
+async fn authenticate(
     auth: &Authenticator,
     parts: &Parts,
     known: Option<&str>,
-) -> Result<String, String> {
+) -> Result<Authenticated, String> {
     if let Some(known) = known {
-        return Ok(known.to_owned());
+        return Ok(Authenticated { principal: known.to_owned(), tenant: Tenant::default() });
     }
     let asks = "An upstream would have to be asked, and nothing is sent here.";
-    auth.principal(parts, None).await.map_err(|problem| {
+    auth.authenticate(parts, None).await.map_err(|problem| {
         let is_elsewhere = matches!(problem, Problem::AuthUnavailable);
         if is_elsewhere { asks.to_owned() } else { problem.message() }
     })
@@ -277,7 +278,8 @@ fn track(
         ScopeSource::Shared => "shared by all callers".to_owned(),
         ScopeSource::Principal { .. } => {
             let principal = view.principal.as_deref().unwrap_or_default();
-            format!("{}: {principal}", epoch::describe_scope(&guard.scope))
+            let source = epoch::describe_scope(&guard.scope);
+            format!("{source}: {principal}{}", output.tenant.describe())
         }
         ScopeSource::Header(_) | ScopeSource::Cookie { .. } => epoch::describe_scope(&guard.scope),
     };

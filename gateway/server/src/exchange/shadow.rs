@@ -70,11 +70,11 @@ pub(super) async fn serve(routed: Routed) -> Reply {
         parts: parts.clone(),
         body: Body::from(body.clone()),
     };
-    let Caller { principal, former, .. } = caller;
+    let Caller { principal, details, .. } = caller;
     let view = body::view_of(context.operation().as_str(), &parts, params, principal, body);
     let view = context.adopt(view);
     let capture = context.start_capture(&view);
-    let buffered = Buffered { context, parts, view, former, capture };
+    let buffered = Buffered { context, parts, view, caller: details, capture };
     if let Err(exit) = authenticate::verify_webhook(&buffered).await {
         return pass_after_exit(exit, unguarded).await;
     }

@@ -591,6 +591,7 @@ impl Fixture {
             access: Access::Owner,
             had_other_key: false,
             superseded: None,
+            is_by_earlier_tenant: false,
             scope: [0; 16],
             retention: Duration::from_secs(24 * 3600),
         };
@@ -601,7 +602,7 @@ impl Fixture {
                 context,
                 parts: Box::new(parts),
                 view,
-                former: None,
+                caller: Default::default(),
                 capture: None,
             },
             plan: Plan::single(Key::parse(&key.to_string()).expect("a key"), false, planned),

@@ -7,10 +7,11 @@
 //!   restored. The gateway reports that and keeps serving: refusing requests would not bring the
 //!   records back.
 //!
-//! Nothing here decides about a request. If the store is unavailable at the start, the gateway serves,
+//! Nothing here refuses a request. If the store is unavailable at the start, the gateway serves,
 //! and the review is made later.
 
 mod heartbeat;
+pub(crate) mod tenants;
 pub(crate) mod writer;
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,6 +25,7 @@ use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use self::heartbeat::{HEARTBEAT_INTERVAL, Heartbeats, Loss, confirmed, describe_loss};
+use self::tenants::TenantHistory;
 use self::writer::{HistoryWriter, StoredHistory, former_secret_serves, load, note_writer, read};
 use super::handle::Handle;
 use super::membership::Membership;
@@ -32,7 +34,7 @@ use crate::base::{clock, periodic};
 use crate::rules::epoch::format_time;
 use crate::rules::epoch::removed::RemovedGuards;
 use crate::rules::epoch::review::Review;
-use crate::rules::epoch::stored::{self, secrets_of};
+use crate::rules::epoch::stored::{self, StoredRules, secrets_of};
 use crate::rules::generation::Generation;
 
 const NOTICES_MAX: usize = 16;
@@ -61,6 +63,7 @@ pub(crate) struct History {
     unknown: Arc<UnknownOutcomes>,
     /// The guards that recent changes have removed.
     pub(crate) removed_guards: ArcSwap<RemovedGuards>,
+    pub(crate) tenants: TenantHistory,
     /// Warnings for `/status`.
     notices: parking_lot::Mutex<Vec<String>>,
     /// What the start has found that may be a loss. It is no warning, because a first start finds the same.
@@ -86,6 +89,7 @@ impl History {
             membership,
             unknown,
             removed_guards: ArcSwap::default(),
+            tenants: TenantHistory::default(),
             notices,
             at_start: OnceLock::new(),
             compared,
@@ -221,6 +225,24 @@ impl History {
         }
     }
 
+    /// Call this before `next` replaces `serving`. If it changes a setting `tenant`, it must know the present
+    /// one, which may have served too briefly to be in the history.
+    pub(crate) async fn note_replacement(&self, serving: &Generation, next: &Generation) {
+        let tenants = |generation: &Generation| {
+            let auths = generation.policy.auths.values();
+            auths
+                .flat_map(|auth| {
+                    auth.tenant_fields().iter().map(|it| (auth.name.clone(), it.clone()))
+                })
+                .collect::<Vec<_>>()
+        };
+        if tenants(serving) != tenants(next) {
+            let (scopes, now) = (StoredRules::of(serving).scopes(), clock::seconds());
+            self.tenants.add(&scopes.iter().map(|scope| (scope, now)).collect::<Vec<_>>(), now);
+            self.write_policies().await;
+        }
+    }
+
     /// `None` if the scan fails or times out.
     pub(crate) async fn has_records(&self) -> Option<bool> {
         let first = self.handle.store.scan(1, ScanFilter::All);
@@ -303,7 +325,7 @@ impl History {
         if !self.compared.load(Ordering::Relaxed) {
             return;
         }
-        match self.writer.lock().await.write(&self.handle, &self.membership).await {
+        match self.writer.lock().await.write(&self.handle, &self.membership, &self.tenants).await {
             Ok(written) => {
                 self.former_secret_serves.store(written.former_secret_serves, Ordering::Relaxed);
                 for _ in 0..written.other_secrets {

@@ -13,6 +13,7 @@ mod jwt;
 mod key_set;
 mod request;
 mod signature;
+mod tenant;
 mod userinfo;
 pub(crate) mod webhook;
 
@@ -24,12 +25,23 @@ use oncegate_http::Peer;
 use oncegate_http::upstream::UpstreamClient;
 use oncegate_policy::auth::CertificateName;
 use oncegate_policy::internal::{self as policy, AuthMethod};
+use serde_json::Value;
 
+use self::tenant::IgnoredClaim;
+pub(crate) use self::tenant::Tenant;
 use crate::base::problem::Problem;
+
+/// Whom an authenticator has found.
+#[derive(Clone, Debug)]
+pub(crate) struct Authenticated {
+    pub(crate) principal: String,
+    pub(crate) tenant: Tenant,
+}
 
 pub(crate) struct Authenticator {
     rule: policy::Authenticator,
     check: Check,
+    ignored_claim: IgnoredClaim,
 }
 
 enum Check {
@@ -48,7 +60,7 @@ impl Authenticator {
             AuthMethod::ClientCertificate(CertificateName::Subject) => Check::ClientCertificate,
             AuthMethod::Forward(forward) => Check::Forward(forward.clone()),
         };
-        Ok(Self { rule: rule.clone(), check })
+        Ok(Self { rule: rule.clone(), check, ignored_claim: IgnoredClaim::default() })
     }
 
     /// Takes over the key set that the previous generation fetched, so that a reload does not depend on
@@ -58,7 +70,15 @@ impl Authenticator {
             && self.rule.proof == earlier.rule.proof
         {
             tokens.inherit_cache(before);
+            if self.rule.tenant.is_none() {
+                self.ignored_claim.inherit(&earlier.ignored_claim);
+            }
         }
+    }
+
+    /// A warning if tokens have named a tenant, and the policy does not say whether that counts.
+    pub(crate) fn ignored_tenant(&self) -> Option<String> {
+        self.ignored_claim.warning(&self.rule.name)
     }
 
     /// The value of `WWW-Authenticate`.
@@ -91,17 +111,24 @@ impl Authenticator {
 
     /// Authenticates the caller. Without a `client`, as in `explain`, a check that needs another
     /// service fails with [`Problem::AuthUnavailable`].
-    pub(crate) async fn principal(
+    pub(crate) async fn authenticate(
         &self,
         parts: &Parts,
         client: Option<&UpstreamClient>,
-    ) -> Result<String, Problem> {
-        match &self.check {
-            Check::Jwt(tokens) => tokens.principal(&parts.headers, client).await,
-            Check::ApiKey(keys) => keys.principal(&parts.headers),
-            Check::ClientCertificate => subject(parts),
-            Check::Forward(forward) => forward::principal(forward, parts, client).await,
-        }
+    ) -> Result<Authenticated, Problem> {
+        let (principal, document) = match &self.check {
+            Check::Jwt(tokens) => {
+                let (principal, claims) = tokens.verify(&parts.headers, client).await?;
+                if self.rule.tenant.is_none() {
+                    self.ignored_claim.observe(&self.rule.name, &claims);
+                }
+                (principal, claims)
+            }
+            Check::ApiKey(keys) => (keys.principal(&parts.headers)?, Value::Null),
+            Check::ClientCertificate => (subject(parts)?, Value::Null),
+            Check::Forward(forward) => forward::ask(forward, parts, client).await?,
+        };
+        Ok(Authenticated { principal, tenant: Tenant::read(self.rule.tenant_fields(), &document) })
     }
 }
 

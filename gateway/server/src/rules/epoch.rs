@@ -13,6 +13,7 @@ pub(crate) mod removed;
 pub(crate) mod review;
 pub(crate) mod rollback;
 pub(crate) mod stored;
+mod tenant_setting;
 mod versions;
 
 use std::collections::BTreeMap;
@@ -26,6 +27,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 pub use self::review::{Review, review};
+pub(crate) use self::tenant_setting::TenantSetting;
 use self::versions::{VersionSet, versions};
 use super::generation::Generation;
 use crate::base::fingerprint::FINGERPRINT_PLAIN;
@@ -107,12 +109,14 @@ impl Epoch {
         }
         let fingerprint = describe_comparison(rule.fingerprint);
         let versioned = format!("{fingerprint}, v{FINGERPRINT_PLAIN}");
+        let tenant = generation.policy.tenant_fields(rule.scope);
+        let scope = TenantSetting::new(describe_scope(rule.scope), tenant);
         let parts = [
             ("namespace", part(generation.namespace.clone())),
             ("operation", part(rule.operation.to_string())),
             ("key", key),
             ("path parameters", path),
-            ("scope", part(describe_scope(rule.scope))),
+            ("scope", part(scope.text())),
             ("fingerprint", EpochPart::new(versioned.clone(), &versioned, fingerprint)),
             (SECRETS, secrets),
         ];
@@ -175,11 +179,31 @@ impl Epoch {
         self.differing_parts(other).next().is_none()
     }
 
-    /// Whether it differs from `before` only by plugins that find keys in further requests, or tell accounts apart.
+    /// Whether it differs from `before` at most by plugins that find keys in further requests, or by settings that
+    /// tell accounts or tenants apart.
     fn extends(&self, before: &Self) -> bool {
         let keys = self.0.get("key").zip(before.0.get("key"));
-        self.differing_parts(before).eq(["key"])
-            && keys.is_some_and(|(own, before)| own.extends.contains(&before.sha256))
+        let extends_key = keys.is_some_and(|(own, before)| own.extends.contains(&before.sha256));
+        self.covers(before) || extends_key && self.parts_beside_tenant(before).eq(["key"])
+    }
+
+    /// Whether it is the same as `before`, except perhaps for further entries in `tenant`. It then finds all
+    /// records of `before`, also as the rule of an overlap.
+    fn covers(&self, before: &Self) -> bool {
+        self.parts_beside_tenant(before).next().is_none()
+    }
+
+    /// The parts that differ, without a scope that only has further entries in `tenant`.
+    fn parts_beside_tenant<'a>(
+        &'a self,
+        before: &'a Self,
+    ) -> impl Iterator<Item = &'static str> + 'a {
+        let is_extended = move || self.tenant_setting().extends(&before.tenant_setting());
+        self.differing_parts(before).filter(move |name| *name != "scope" || !is_extended())
+    }
+
+    fn tenant_setting(&self) -> TenantSetting {
+        TenantSetting::parse(self.describe("scope"))
     }
 
     fn differing_parts<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'static str> + 'a {
@@ -362,7 +386,7 @@ pub fn differences(before: &[RouteEpoch], after: &Generation) -> Vec<Difference>
                     ("every request that had a key keeps it".to_owned(), false)
                 }
                 Overlap::Forget => ("retries of keys from before will run again".to_owned(), false),
-                Overlap::Until(old) if of_old(after, route, old).is_compatible_with(&former.epoch) => {
+                Overlap::Until(old) if of_old(after, route, old).covers(&former.epoch) => {
                     (format!("keys from before count until {}", format_time(old.until)), false)
                 }
                 Overlap::Until(_) => {

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use oncegate_policy::JsonPointer;
-use oncegate_policy::internal::{Issuer, UserCheck, Userinfo, is_jwt};
+use oncegate_policy::internal::{Issuer, TenantField, UserCheck, Userinfo, is_jwt};
 use oncegate_policy::starter::Caller;
 
 use super::questions::{AUDIENCE, ISSUER};
@@ -24,9 +24,23 @@ pub(super) struct UserOptions {
     /// if the path contains `userinfo`.
     #[arg(long, value_name = "POINTER", requires = "userinfo")]
     user_id: Option<String>,
+    /// The claim of the token, or the field of that JSON, which says for which organization or tenant
+    /// the user acts: a name, or a JSON pointer such as /org/id. Repeat it for several. With
+    /// `--caller jwt`, the claims of Auth0, Keycloak, Firebase and Cognito are always included.
+    #[arg(long, value_name = "CLAIM")]
+    tenant: Vec<String>,
 }
 
 impl UserOptions {
+    /// The values of `--tenant`. `check` is the result of [`Self::answer`].
+    pub(super) fn tenant(&self, check: Option<&UserCheck>) -> Result<Vec<TenantField>, Failure> {
+        if check.is_none() && !self.tenant.is_empty() {
+            return Err(invalid("--tenant", "needs `--caller jwt` or --userinfo"));
+        }
+        let fields = self.tenant.iter().map(|text| TenantField::parse(text));
+        fields.collect::<Result<_, _>>().map_err(|rule| invalid("--tenant", &rule))
+    }
+
     /// `None` if keys belong to the credential itself.
     pub(super) fn answer(
         &self,

@@ -117,7 +117,7 @@ impl Unfinished<'_> {
         }
         let old = context.route.old_keys(SystemTime::now);
         let old = old.filter(|(_, counts)| *counts == OldRuleUse::Fully);
-        let old = old.map(|(old, _)| (old.rule(), &caller.former));
+        let old = old.map(|(old, _)| (old.rule(), &caller.details.former_principal));
         let mut verdict = None;
         for (rule, principal) in [(context.rule(), &caller.principal)].into_iter().chain(old) {
             let is_frozen = |name: &String| context.generation.frozen_plugin(name).is_some();

@@ -12,6 +12,7 @@ use super::reader::{BodyReader, Stop};
 use crate::base::pass_reason::PassReason;
 use crate::base::problem::Problem;
 use crate::exchange::authenticate::{Caller, count_refusal};
+use crate::exchange::keys::identity::CallerDetails;
 
 /// The longest body that is searched for a key.
 const BODY_BYTES_MAX: usize = 64 << 10;
@@ -24,7 +25,8 @@ pub(super) async fn stop(
 ) -> Stop {
     // A plugin that makes its key from the caller would find none without one.
     let somebody = Some("unauthenticated".to_owned());
-    let caller = Caller { principal: somebody.clone(), former: somebody, refusal: None };
+    let details = CallerDetails { former_principal: somebody.clone(), ..CallerDetails::default() };
+    let caller = Caller { principal: somebody, details, refusal: None };
     let request = Unfinished { caller: &caller, ..*request };
     if let Some(why) = reason_to_pass(&request, reader).await {
         return Stop::Unprotected(why);

@@ -16,6 +16,7 @@ use super::watched::ProtectedWrite;
 use crate::base::outcome::Outcome;
 use crate::base::pass_reason::PassReason;
 use crate::base::problem::Problem;
+use crate::exchange::keys::identity::CallerDetails;
 use crate::exchange::keys::lookup::{Input, Plan};
 use crate::exchange::request::context::Context;
 use crate::exchange::request::protocol::Finding;
@@ -45,8 +46,7 @@ pub(crate) struct Buffered {
     pub(crate) parts: Box<http::request::Parts>,
     /// The request as plugins see it, with the body.
     pub(crate) view: Arc<plugin_host::Request>,
-    /// See [`Caller::former`](crate::exchange::authenticate::Caller::former).
-    pub(crate) former: Option<String>,
+    pub(crate) caller: CallerDetails,
     /// Set while an operator is recording.
     pub(crate) capture: Option<Box<PendingCapture>>,
 }
@@ -57,7 +57,7 @@ impl Buffered {
     }
 
     pub(crate) fn lookup_input(&self) -> Input<'_> {
-        Input { context: &self.context, view: &self.view, former: &self.former }
+        Input { context: &self.context, view: &self.view, caller: &self.caller }
     }
 
     /// Moves the headers from the view into the head, for sending. Until then only the view needs

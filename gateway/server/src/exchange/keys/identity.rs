@@ -3,6 +3,7 @@
 //! `lookup` calls this for each rule that can have records. `explain` and the admin API use the same
 //! code, so they always agree with the request path.
 
+mod caller;
 mod compat;
 mod credential;
 mod derivation;
@@ -15,6 +16,7 @@ mod submission;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use self::caller::CallerDetails;
 pub(crate) use self::compat::Compat;
 pub(crate) use self::credential::ScopeBasis;
 pub(crate) use self::derivation::{

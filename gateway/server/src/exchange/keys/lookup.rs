@@ -1,12 +1,13 @@
 //! Lists the records that a request may have. The plan is made once, and `reserve` runs it.
 //!
-//! The first attempt may have been recorded by an earlier rule. Five things can differ, in any
+//! The first attempt may have been recorded by an earlier rule. Six things can differ, in any
 //! combination:
 //!
 //! | what differs | when | listed in |
 //! |---|---|---|
 //! | the route's key rule | during its `overlap` | [`outputs`] |
 //! | the plugins' output | a plugin names an earlier one, has got an [`optional_scope`], or a release had another ([`superseded`]) | [`outputs`] |
+//! | the caller's tenant | the authenticator had fewer entries in `tenant` | [`tenants`] |
 //! | the secret | `secrets.fingerprint_former` is set | [`candidates`] |
 //! | the release that read the request | always | [`releases`] |
 //! | a trailing slash in the path | one route matches both paths | here |
@@ -28,7 +29,9 @@ mod outputs;
 mod plan;
 mod receipt_ids;
 mod releases;
+mod rule_output;
 mod superseded;
+mod tenants;
 #[cfg(test)]
 mod tests;
 
@@ -59,9 +62,9 @@ const CACHED_BYTES_MAX: usize = 4 << 10;
 pub(crate) async fn plan(input: Input<'_>) -> Result<Plan, NoKey> {
     let Input { context, view, .. } = input;
     let listed = if may_be_large(view) {
-        let former = input.former.clone();
+        let caller = input.caller.clone();
         let listing = |context: Context, view: Arc<plugin_host::Request>| async move {
-            list(Input { context: &context, view: &view, former: &former }).await
+            list(Input { context: &context, view: &view, caller: &caller }).await
         };
         Box::pin(context.read_on_pool(view, listing)).await?
     } else {
@@ -70,10 +73,12 @@ pub(crate) async fn plan(input: Input<'_>) -> Result<Plan, NoKey> {
         let own = is_freed.then(|| Arc::new(view.with_route(&view.route)));
         list(Input { view: own.as_ref().unwrap_or(view), ..input }).await?
     };
-    match listed {
-        Identities::One(plan) => Ok(plan),
-        Identities::Several(candidates) => Box::pin(look_first(context, *candidates)).await,
-    }
+    let mut plan = match listed {
+        Identities::One(plan) => plan,
+        Identities::Several(candidates) => Box::pin(look_first(context, *candidates)).await?,
+    };
+    plan.may_be_held_by_tenant = tenants::may_be_held(context, &input.caller.tenant);
+    Ok(plan)
 }
 
 /// All fingerprints that the request's record under `identity` may have. This runs the plugins
@@ -84,9 +89,9 @@ pub(crate) async fn fingerprints(
     identity: &Identity,
 ) -> Result<Vec<Fingerprint>, Problem> {
     let compute = || {
-        let (context, view, former) = (input.context, input.view, input.former.clone());
+        let (context, view, caller) = (input.context, input.view, input.caller.clone());
         let computing = |context: Context, view: Arc<plugin_host::Request>| async move {
-            all_fingerprints(Input { context: &context, view: &view, former: &former }).await
+            all_fingerprints(Input { context: &context, view: &view, caller: &caller }).await
         };
         async move {
             match may_be_large(view) {

@@ -35,6 +35,7 @@ fn planned(identity: Identity) -> PlannedRecord {
         access: Access::Owner,
         had_other_key: false,
         superseded: None,
+        is_by_earlier_tenant: false,
         scope: [0; 16],
         retention: RETENTION,
     }
@@ -58,7 +59,7 @@ pub(in crate::exchange) fn buffered(gateway: &Arc<Gateway>) -> Buffered {
     let context =
         Context::new(Arc::clone(gateway), generation, route, telemetry, Default::default());
     let view = Arc::new(plugin_host::Request::default());
-    Buffered { context, parts: Box::new(parts), view, former: None, capture: None }
+    Buffered { context, parts: Box::new(parts), view, caller: Default::default(), capture: None }
 }
 
 fn keyed(gateway: &Arc<Gateway>, plan: Plan) -> Box<Keyed> {

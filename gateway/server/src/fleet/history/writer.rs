@@ -1,17 +1,18 @@
 //! Reads and writes the policy history and the rule sets that it names.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 use oncegate_store::Error;
 use oncegate_store::internal::metadata_names::{POLICY_HISTORY, RULES_PREFIX};
 
+use super::tenants::TenantHistory;
 use crate::base::clock;
 use crate::fleet::handle::Handle;
 use crate::fleet::membership::Membership;
 use crate::records::metered::MeteredStore;
 use crate::rules::epoch::policy_history::{PolicyHistory, SecretMarks, Usage};
-use crate::rules::epoch::stored::{StoredRules, secrets_of};
+use crate::rules::epoch::stored::{ScopeUse, StoredRules, secrets_of};
 use crate::rules::generation::Generation;
 
 const HISTORY_EVERY: Duration = Duration::from_secs(10);
@@ -76,6 +77,8 @@ pub(super) struct HistoryWriter {
     pub(super) latest: u64,
     /// Marks of other gateways' secrets that were already reported.
     reported_secrets: HashSet<String>,
+    /// The scopes of each rule set in the policy history, so that each is read only once.
+    scopes: HashMap<String, Vec<ScopeUse>>,
 }
 
 /// What a write has found in the policy history.
@@ -95,8 +98,10 @@ impl HistoryWriter {
         &mut self,
         handle: &Handle,
         membership: &Membership,
+        tenants: &TenantHistory,
     ) -> Result<Written, Error> {
         let (store, generation) = (&handle.store, handle.generation.load_full());
+        let has_authenticators = !generation.policy.auths.is_empty();
         self.attempted = Some((Instant::now(), generation.number));
         let known = self.rules.take().filter(|rules| rules.generation == generation.number);
         let rules = match known {
@@ -116,10 +121,35 @@ impl HistoryWriter {
             .count();
         (self.made, self.latest) = (history.made, history.latest());
         handle.metrics.store_heartbeats.set(history.heartbeats);
-        Ok(Written {
-            former_secret_serves: former_secret_serves(&history, &rules.secrets),
-            other_secrets,
-        })
+        let former_secret_serves = former_secret_serves(&history, &rules.secrets);
+        if has_authenticators {
+            self.scopes.entry(rules.set.clone()).or_insert_with(|| rules.scopes.clone());
+            self.note_scopes(store, &history, tenants).await?;
+        }
+        Ok(Written { former_secret_serves, other_secrets })
+    }
+
+    /// Tells `tenants` when the scopes of all rule sets were last used.
+    async fn note_scopes(
+        &mut self,
+        store: &MeteredStore,
+        history: &PolicyHistory,
+        tenants: &TenantHistory,
+    ) -> Result<(), Error> {
+        self.scopes.retain(|set, _| history.sets.contains_key(set));
+        for set in history.sets.keys() {
+            if !self.scopes.contains_key(set) {
+                let text = store.memo(&rules_of(set)).await?.unwrap_or_default();
+                let rules = serde_json::from_slice::<StoredRules>(&text);
+                self.scopes.insert(set.clone(), rules.map(|it| it.scopes()).unwrap_or_default());
+            }
+        }
+        let used = history.sets.iter().flat_map(|(set, usage)| {
+            let scopes = self.scopes.get(set).into_iter().flatten();
+            scopes.map(|scope| (scope, usage.used))
+        });
+        tenants.add_all(&used.collect::<Vec<_>>(), clock::seconds());
+        Ok(())
     }
 }
 
@@ -130,6 +160,7 @@ struct RuleSet {
     text: Vec<u8>,
     kept: Duration,
     secrets: SecretMarks,
+    scopes: Vec<ScopeUse>,
     written: Option<Instant>,
 }
 
@@ -138,8 +169,8 @@ impl RuleSet {
         let written = StoredRules::of(generation);
         let (set, text) = written.text();
         let kept = written.known_for().saturating_add(RULES_LONGER);
-        let secrets = secrets_of(generation);
-        Self { generation: generation.number, set, text, kept, secrets, written: None }
+        let (secrets, scopes) = (secrets_of(generation), written.scopes());
+        Self { generation: generation.number, set, text, kept, secrets, scopes, written: None }
     }
 
     /// Stores the rule set, unless it was stored recently.

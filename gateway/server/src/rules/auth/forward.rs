@@ -7,16 +7,18 @@ use http::{HeaderName, HeaderValue, StatusCode, header};
 use oncegate_http::headers::host_of;
 use oncegate_http::upstream::UpstreamClient;
 use oncegate_policy::internal::{ForwardAuth, PrincipalSource};
+use serde_json::Value;
 
 use super::request::{fetch, only_value};
 use super::userinfo;
 use crate::base::problem::Problem;
 
-pub(super) async fn principal(
+/// Returns the principal, and the JSON in which it was found. That is `null` for a principal in a header.
+pub(super) async fn ask(
     rule: &ForwardAuth,
     parts: &Parts,
     client: Option<&UpstreamClient>,
-) -> Result<String, Problem> {
+) -> Result<(String, Value), Problem> {
     let client = client.ok_or(Problem::AuthUnavailable)?;
     let mut sent = headers(rule, parts, &target(rule, parts)?);
     if matches!(rule.principal, PrincipalSource::Json(_)) {
@@ -44,7 +46,8 @@ pub(super) async fn principal(
                 PrincipalSource::Json(_) => None,
             };
             let name = value.and_then(|v| v.to_str().ok());
-            name.map(str::to_owned).ok_or_else(|| unavailable("a yes without a name"))
+            let name = name.ok_or_else(|| unavailable("a yes without a name"))?;
+            Ok((name.to_owned(), Value::Null))
         }
         StatusCode::UNAUTHORIZED => Err(Problem::Unauthenticated {
             why: "The credentials were not accepted.",

@@ -37,11 +37,12 @@ impl Tokens {
         }
     }
 
-    pub(super) async fn principal(
+    /// Returns the principal, and all claims.
+    pub(super) async fn verify(
         &self,
         headers: &HeaderMap,
         client: Option<&UpstreamClient>,
-    ) -> Result<String, Problem> {
+    ) -> Result<(String, Value), Problem> {
         let token = bearer(headers)?;
         let head = decode_header(token).map_err(|_| refused("It is not a signed JWT."))?;
         if !self.rule.algorithms.iter().any(|allowed| algorithm(*allowed) == head.alg) {
@@ -62,11 +63,12 @@ impl Tokens {
         if self.rule.audience_claim != AUDIENCE && !self.is_for_audience(&claims) {
             return Err(refused(OTHER_AUDIENCE));
         }
-        match claims.get(&self.rule.claim) {
-            Some(Value::String(text)) if !text.is_empty() => Ok(text.clone()),
-            Some(Value::Number(number)) if number.is_u64() => Ok(number.to_string()),
-            Some(_) | None => Err(refused("It does not say who is asking.")),
-        }
+        let principal = match claims.get(&self.rule.claim) {
+            Some(Value::String(text)) if !text.is_empty() => text.clone(),
+            Some(Value::Number(number)) if number.is_u64() => number.to_string(),
+            Some(_) | None => return Err(refused("It does not say who is asking.")),
+        };
+        Ok((principal, Value::Object(claims)))
     }
 
     fn validation(&self, algorithm: Algorithm) -> Validation {

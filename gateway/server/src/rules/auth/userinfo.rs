@@ -30,11 +30,11 @@ pub(super) fn describes_user(status: StatusCode) -> bool {
     status.is_success() || status == StatusCode::FOUND || status == StatusCode::SEE_OTHER
 }
 
-/// `None` if nobody is signed in. The error is for the log, and quotes nothing from the answer.
+/// The user and the whole JSON. `None` if nobody is signed in. The error is for the log, and quotes nothing from the answer.
 pub(super) fn user(
     answer: &Response<Bytes>,
     field: &JsonPointer,
-) -> Result<Option<String>, String> {
+) -> Result<Option<(String, Value)>, String> {
     if answer.status().is_redirection() || answer.body().is_empty() {
         return Ok(None);
     }
@@ -49,10 +49,10 @@ pub(super) fn user(
         return Ok(None);
     }
     match document.pointer(pointer) {
-        Some(Value::String(text)) => Ok(Some(text.clone())),
+        Some(Value::String(text)) => Ok(Some((text.clone(), document))),
         // Other numbers are rounded, so two users could have the same.
         Some(Value::Number(number)) if number.is_u64() || number.is_i64() => {
-            Ok(Some(number.to_string()))
+            Ok(Some((number.to_string(), document)))
         }
         Some(_) | None => Err(format!(
             "its JSON has no text or whole number at {pointer}: correct `principal` of the authenticator"

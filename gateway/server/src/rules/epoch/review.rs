@@ -134,9 +134,7 @@ pub(super) struct RouteChange<'a> {
 impl RouteChange<'_> {
     /// `Ok` allows the change, possibly with a note. `Err` says why it is refused.
     pub(super) fn check(&self) -> Result<Option<String>, String> {
-        if self.epoch.is_compatible_with(&self.former.epoch)
-            || self.epoch.extends(&self.former.epoch)
-        {
+        if self.epoch.extends(&self.former.epoch) {
             return self.unchanged();
         }
         let changes = self.epoch.changes(&self.former.epoch).join("; ");
@@ -173,9 +171,7 @@ impl RouteChange<'_> {
     fn unchanged(&self) -> Result<Option<String>, String> {
         let Some(running) = self.running() else { return Ok(self.dropped_fingerprint()) };
         let (until, kept) = match self.overlap() {
-            Overlap::Until(old) => {
-                (old.until, self.declared(old).is_compatible_with(&running.epoch))
-            }
+            Overlap::Until(old) => (old.until, self.declared(old).covers(&running.epoch)),
             Overlap::Forget => return Ok(None),
             Overlap::Unsaid => (running.until, false),
         };
@@ -201,7 +197,7 @@ impl RouteChange<'_> {
     fn dropped_fingerprint(&self) -> Option<String> {
         let ended = self.former.overlap.as_ref()?;
         let is_dropped = match self.overlap() {
-            Overlap::Until(old) => !self.declared(old).is_compatible_with(&ended.epoch),
+            Overlap::Until(old) => !self.declared(old).covers(&ended.epoch),
             Overlap::Unsaid => true,
             Overlap::Forget => false,
         };
@@ -218,7 +214,7 @@ impl RouteChange<'_> {
 
     fn overlapping(&self, old: &OldKeys, changes: &str) -> Result<Option<String>, String> {
         let (declared, was) = (self.declared(old), &self.former.epoch);
-        if !declared.is_compatible_with(was) {
+        if !declared.covers(was) {
             let wrong = declared.differing_parts(was).map(|name| {
                 format!("its {name} is {}, and was {}", declared.describe(name), was.describe(name))
             });

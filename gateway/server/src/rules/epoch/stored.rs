@@ -24,7 +24,7 @@ use super::previous::{
 use super::removed::{self, RemovedGuards};
 use super::review::{Review, RouteChange, Trigger, problem, shortfall};
 use super::versions::BUILTIN_VERSION;
-use super::{Epoch, ended_overlaps, format_time, guarded, of_overlap, of_route};
+use super::{Epoch, TenantSetting, ended_overlaps, format_time, guarded, of_overlap, of_route};
 use crate::base::clock::{from_seconds, since_1970};
 use crate::base::fingerprint::FINGERPRINT_PLAIN;
 use crate::rules::generation::Generation;
@@ -65,6 +65,17 @@ struct StoredGuard {
     is_shadow: Option<bool>,
     #[serde(default)]
     has_variants: bool,
+}
+
+/// The scope under which a rule set has stored the records of one operation.
+#[derive(Clone, Debug)]
+pub(crate) struct ScopeUse {
+    pub(crate) operation: String,
+    pub(crate) setting: TenantSetting,
+    /// In seconds since 1970: the end of the overlap that has this scope, if it is not the route's own.
+    pub(crate) until: Option<u64>,
+    /// In seconds.
+    pub(crate) record_lifetime: u64,
 }
 
 impl StoredRoute {
@@ -128,6 +139,23 @@ impl StoredRules {
             None => Duration::from_secs(guard.known_for).max(guess),
         };
         self.guards().map(lifetime).max().unwrap_or_default()
+    }
+
+    /// The scopes of all routes and their overlaps.
+    pub(crate) fn scopes(&self) -> Vec<ScopeUse> {
+        let mut all = Vec::new();
+        for guard in self.guards() {
+            let overlap = guard.overlap.as_ref().map(|(until, epoch)| (Some(*until), epoch));
+            for (until, epoch) in [(None, &guard.epoch)].into_iter().chain(overlap) {
+                all.push(ScopeUse {
+                    operation: epoch.describe("operation").to_owned(),
+                    setting: epoch.tenant_setting(),
+                    until,
+                    record_lifetime: guard.record_lifetime.unwrap_or(guard.known_for),
+                });
+            }
+        }
+        all
     }
 
     fn guards(&self) -> impl Iterator<Item = &StoredGuard> {

@@ -15,6 +15,7 @@ use super::compat::Compat;
 use super::credential::ScopeBasis;
 use super::scope::{UNUSABLE, scope_of};
 use crate::records::overload::{ScopeDigest, scope_digest};
+use crate::rules::auth::Tenant;
 
 /// The result of the plugin that found a key.
 #[derive(Clone)]
@@ -24,9 +25,16 @@ pub(crate) struct PluginOutput {
     pub(crate) tracking: Tracking,
     /// The request as the plugin saw it. Its parts are resolved against this.
     pub(crate) view: Arc<plugin_host::Request>,
+    /// The caller's tenant. Plugins do not see it.
+    pub(crate) tenant: Tenant,
 }
 
 impl PluginOutput {
+    /// An output for a caller without a tenant.
+    pub(crate) fn new(plugin: usize, tracking: Tracking, view: Arc<plugin_host::Request>) -> Self {
+        Self { plugin, tracking, view, tenant: Tenant::default() }
+    }
+
     /// Whether a plugin made the key, and not the client.
     pub(crate) fn is_derived(&self) -> bool {
         matches!(self.tracking.key, KeySource::Derived(_))
@@ -96,6 +104,7 @@ pub(crate) fn derivation_of(
         let source = guard.map_or(rule.scope, |guard| guard.scope_for(rule.scope, &view.headers));
         scope_of(source, view, release).map_err(DerivationError::NoScope)
     })?;
+    // Without the tenant, so that an erasure and a quota reach all records of a user.
     let whose = scope_digest(&scope.framed, &narrowed);
     let imitates_derived = release.separates_sent_keys()
         && !output.is_derived()
@@ -103,6 +112,7 @@ pub(crate) fn derivation_of(
         && may_derive(settings.policy, rule.plugins);
     let framed = |sink: &mut dyn FnMut(&[u8])| {
         sink(&scope.framed);
+        output.tenant.frame(sink);
         narrowed.frame(&mut *sink);
         if imitates_derived {
             Framer::new(sink).part("key", Some(b"sent"));

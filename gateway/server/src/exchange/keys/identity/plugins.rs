@@ -78,7 +78,7 @@ pub(crate) async fn run_plugins(
         match result {
             Ok(decision) if (is_read || is_no_form) && imposes_key(&decision) => {}
             Ok(Decision::Track(tracking)) => {
-                return Ok(PluginOutput { plugin: position, tracking, view });
+                return Ok(PluginOutput::new(position, tracking, view));
             }
             Ok(Decision::Pass) => body_error = body_error.or(view.body_error()),
             Ok(Decision::Bypass(_)) => return Err(NoKey::Unprotected(PassReason::Bypass)),

@@ -70,7 +70,7 @@ fn derive_with(
     let rule = KeyRule { scope, ..route.key_rule().expect("a guarded route") };
     let guard = route.guard.as_ref().expect("a guarded route");
     let settings = DerivationSettings { namespace: "oncegate", policy: &policy, secret: None };
-    let output = PluginOutput { plugin: 0, tracking: tracking.clone(), view: Arc::new(view) };
+    let output = PluginOutput::new(0, tracking.clone(), Arc::new(view));
     let comparison = &FingerprintRule { body: body.clone(), headers: vec!["x-version".to_owned()] };
     let parts = compared_parts(comparison, &output, guard.max_body, release).expect("parts");
     let derivation = derivation_of(settings, rule, &output, release).expect("a derivation");

@@ -8,12 +8,12 @@ use oncegate_plugin_host::{self as plugin_host, KeySource, Tracking};
 use oncegate_policy::internal::{KeyRule, Route, ScopeSource};
 
 use super::candidates::identities;
-use super::outputs::{RuleOutput, Source};
+use super::rule_output::{RuleOutput, Source};
 use crate::exchange::keys::identity::{Compat, DerivationSettings, PluginOutput, derivation_of};
 use crate::records::overload::ScopeDigest;
 
 /// The identities of a request with this key and scope value, the current one first. It assumes
-/// that the route's plugins add nothing to the scope. The error completes the sentence "The scope
+/// that the caller has no tenant, and that the route's plugins add nothing to the scope. The error completes the sentence "The scope
 /// must …".
 pub(crate) fn identities_for_key(
     settings: DerivationSettings<'_>,
@@ -28,7 +28,7 @@ pub(crate) fn identities_for_key(
         match views_with_scope(settings, rule, scope) {
             Ok(views) => {
                 for view in views.into_iter().map(Arc::new) {
-                    let output = PluginOutput { plugin: 0, tracking: tracking.clone(), view };
+                    let output = PluginOutput::new(0, tracking.clone(), view);
                     found.extend(identities(
                         settings,
                         &RuleOutput { rule, output, source: Source::Plugins },
@@ -56,7 +56,7 @@ pub(crate) fn callers_for_scope(
     let tracking = tracking_of(&Key::parse("any").expect("a valid key"));
     let mut callers = Vec::new();
     for view in views_with_scope(settings, rule, scope).unwrap_or_default() {
-        let output = PluginOutput { plugin: 0, tracking: tracking.clone(), view: Arc::new(view) };
+        let output = PluginOutput::new(0, tracking.clone(), Arc::new(view));
         let derivations = [Compat::Current, Compat::WITH_WHOLE_CREDENTIALS]
             .map(|release| derivation_of(settings, rule, &output, release));
         callers.extend(derivations.into_iter().flatten().map(|derivation| derivation.scope));

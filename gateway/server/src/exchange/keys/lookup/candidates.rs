@@ -6,9 +6,10 @@ use oncegate_plugin_host::KeySource;
 use oncegate_policy::internal::KeyRule;
 
 use super::optional_scope;
-use super::outputs::{RuleOutput, RuleOutputs, Source};
+use super::outputs::RuleOutputs;
 use super::plan::{Access, Plan, PlannedRecord, Receipts};
 use super::releases::{ReleaseDerivation, Strategy, release_derivations, with_earlier_releases};
+use super::rule_output::{RuleOutput, Source};
 use super::superseded::relies_on_forwarded_key;
 use crate::base::fingerprint::{LargeValues, fingerprint_of, has_large_value};
 use crate::base::owner::TokenSuffix;
@@ -164,7 +165,11 @@ impl Candidates {
         for derived in derivations {
             match derived.and_then(|one| candidate(context, settings, *rule, output, one)) {
                 Ok(mut new) => {
-                    if matches!(source, Source::Superseded | Source::WithoutOptionalScope) {
+                    new.planned.is_by_earlier_tenant = *source == Source::EarlierTenant;
+                    if matches!(
+                        source,
+                        Source::Superseded | Source::WithoutOptionalScope | Source::EarlierTenant
+                    ) {
                         let is_derived = new.is_derived;
                         new.planned.superseded = Some(TokenSuffix::Superseded { is_derived });
                         self.locks_superseded = relies_on_forwarded_key(context.guard());
@@ -268,7 +273,8 @@ impl Candidates {
             Source::Alternative
             | Source::Superseded
             | Source::Frozen
-            | Source::WithoutOptionalScope => {}
+            | Source::WithoutOptionalScope
+            | Source::EarlierTenant => {}
         }
     }
 }
@@ -291,6 +297,7 @@ fn candidate(
         access,
         had_other_key: false,
         superseded: None,
+        is_by_earlier_tenant: false,
     };
     Ok(Candidate {
         planned,

@@ -37,7 +37,7 @@ pub(crate) enum Action {
 pub(crate) fn needs_record(plan: &Plan, planned: &PlannedRecord, verdict: &ReserveVerdict) -> bool {
     let is_granted = matches!(verdict, ReserveVerdict::Proceed { .. });
     let may_replace = plan.replaces_unsettled && *verdict == ReserveVerdict::Mismatch;
-    let may_be_of_account = has_optional_scope(plan) && *verdict != ReserveVerdict::Mismatch;
+    let may_be_of_account = may_be_held(plan) && *verdict != ReserveVerdict::Mismatch;
     !is_granted
         && (planned.access != Access::Owner
             || may_replace
@@ -59,11 +59,14 @@ pub(crate) fn judge(
         return Action::Answer(ReserveVerdict::Unknown { reason, answer: None });
     }
     // The record's creator has a record by today's rule too, and that one decides.
-    if planned.superseded.is_some() && owner::is_by_corrected_rule(&record.claim.owner) {
+    let has_other_record = match planned.is_by_earlier_tenant {
+        true => owner::is_superseded(&record.claim.owner),
+        false => owner::is_by_corrected_rule(&record.claim.owner),
+    };
+    if planned.superseded.is_some() && has_other_record {
         return Action::Skip;
     }
-    // An account holds this record for other gateways. See [`super::optional_scope`].
-    if has_optional_scope(plan) && owner::is_superseded(&record.claim.owner) {
+    if may_be_held(plan) && owner::is_superseded(&record.claim.owner) {
         return Action::Answer(ReserveVerdict::Mismatch);
     }
     let is_by_name = planned.access != Access::Owner;
@@ -117,8 +120,10 @@ pub(crate) fn may_probe(
     })
 }
 
-fn has_optional_scope(plan: &Plan) -> bool {
-    matches!(plan.mark, TokenSuffix::OptionalScope { .. })
+/// Whether an account or a tenant may be holding the request's record for gateways with an earlier policy. See
+/// [`super::optional_scope`] and [`super::tenants`].
+fn may_be_held(plan: &Plan) -> bool {
+    plan.may_be_held_by_tenant || matches!(plan.mark, TokenSuffix::OptionalScope { .. })
 }
 
 /// Whether the record has this request's scope, and not another one that 0.2.0 treats as the same.

@@ -9,12 +9,13 @@ use oncegate_plugin_host::{self as plugin_host, DeriveError};
 use oncegate_policy::OldRuleUse;
 use oncegate_policy::internal::KeyRule;
 
-use super::optional_scope;
+use super::rule_output::{RuleOutput, Source};
 use super::superseded::view_if_different;
+use super::{optional_scope, tenants};
 use crate::base::pass_reason::PassReason;
 use crate::base::problem::Problem;
 use crate::exchange::keys::identity::{
-    Compat, NoKey, PluginOutput, run_plugins, run_plugins_and_record,
+    CallerDetails, Compat, NoKey, PluginOutput, run_plugins, run_plugins_and_record,
 };
 use crate::exchange::request::context::Context;
 
@@ -23,8 +24,7 @@ use crate::exchange::request::context::Context;
 pub(crate) struct Input<'a> {
     pub(crate) context: &'a Context,
     pub(crate) view: &'a Arc<plugin_host::Request>,
-    /// The principal by the authenticator of the overlap.
-    pub(crate) former: &'a Option<String>,
+    pub(crate) caller: &'a CallerDetails,
 }
 
 /// What the outputs are needed for.
@@ -41,28 +41,6 @@ pub(super) struct RuleOutputs<'a> {
     pub(super) list: Vec<RuleOutput<'a>>,
     /// Why the current plugins found no key by the route's own rule.
     pub(super) no_key: Option<NoKey>,
-}
-
-/// One plugin output, and the rule that it belongs to.
-pub(super) struct RuleOutput<'a> {
-    pub(super) rule: KeyRule<'a>,
-    pub(super) output: PluginOutput,
-    pub(super) source: Source,
-}
-
-/// Where an output comes from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Source {
-    /// The current plugins. Their records decide about a request.
-    Plugins,
-    /// The plugin reports it as its earlier output: the parts after `or`.
-    Alternative,
-    /// The plugins as 0.2.0 or 0.3.0 runs them. See [`super::superseded`].
-    Superseded,
-    /// The plugins as 0.1.0 ran them.
-    Frozen,
-    /// The plugin before it got that setting. See [`optional_scope`].
-    WithoutOptionalScope,
 }
 
 impl Purpose {
@@ -82,9 +60,10 @@ impl Purpose {
 
 /// Whether [`all`] would list only `output`.
 pub(super) fn is_only_output(input: Input<'_>, output: &PluginOutput) -> bool {
-    let Input { context, view, .. } = input;
+    let Input { context, view, caller } = input;
     let called = &context.rule().plugins[..=output.plugin];
     output.tracking.other.is_none()
+        && caller.tenant.is_empty()
         && !optional_scope::is_set(context, called, output)
         && overlap(context, Purpose::Identities).is_none()
         && !differs_in_0_1(context, called, view)
@@ -100,13 +79,14 @@ pub(super) async fn all<'a>(
     output: Result<PluginOutput, NoKey>,
     purpose: Purpose,
 ) -> Result<RuleOutputs<'a>, NoKey> {
-    let Input { context, view, former } = input;
+    let Input { context, view, caller } = input;
     if let Err(failed @ NoKey::Failed(_)) = output {
         return Err(failed);
     }
     let (rule, mut list) = (context.rule(), Vec::new());
     if let Some(old) = overlap(context, purpose) {
         // Plugins see the operation and the caller, and the overlap may have other ones.
+        let former = &caller.former_principal;
         let is_same_view = *former == view.principal && old.operation == rule.operation;
         let view = match is_same_view {
             true => Arc::clone(view),
@@ -119,10 +99,12 @@ pub(super) async fn all<'a>(
             true => output.clone(),
             false => purpose.run(context, old.plugins, &view).await,
         };
-        list = by_rule(context, old, &view, output).await?;
+        let outputs = by_rule(context, old, &view, output).await?;
+        list = tenants::apply(context, old, &caller.former_tenant, outputs);
     }
     let no_key = output.as_ref().err().cloned();
-    list.extend(by_rule(context, rule, view, output).await?);
+    let outputs = by_rule(context, rule, view, output).await?;
+    list.extend(tenants::apply(context, rule, &caller.tenant, outputs));
     Ok(RuleOutputs { list, no_key })
 }
 

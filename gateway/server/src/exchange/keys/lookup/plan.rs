@@ -24,6 +24,8 @@ pub(crate) struct Plan {
     pub(crate) has_earlier_record: bool,
     /// Whether the request may replace another one that has its key and no final answer.
     pub(crate) replaces_unsettled: bool,
+    /// Whether a request for a tenant may be holding the primary record. See [`super::tenants`].
+    pub(crate) may_be_held_by_tenant: bool,
     /// The mark in the owner tokens of its reservations.
     pub(crate) mark: TokenSuffix,
     /// On a route whose upstream keeps receipts.
@@ -63,6 +65,8 @@ pub(crate) struct PlannedRecord {
     pub(crate) had_other_key: bool,
     /// If only earlier releases file the request here: the mark that replaces [`Plan::mark`].
     pub(crate) superseded: Option<TokenSuffix>,
+    /// Whether it differs from the primary record only by an earlier setting `tenant`.
+    pub(crate) is_by_earlier_tenant: bool,
 }
 
 impl PlannedRecord {
@@ -101,6 +105,7 @@ impl Plan {
             after: Vec::new(),
             has_earlier_record: false,
             replaces_unsettled: false,
+            may_be_held_by_tenant: false,
             mark: if is_derived { TokenSuffix::Derived } else { TokenSuffix::Sent },
             receipts: None,
             is_without_store: false,

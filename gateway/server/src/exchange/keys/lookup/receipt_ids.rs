@@ -8,8 +8,8 @@ use std::time::SystemTime;
 use oncegate_core::Identity;
 use oncegate_policy::internal::{KeyRule, derives_from_content};
 
-use super::outputs::{RuleOutput, Source};
 use super::plan::{Plan, PlannedRecord, Receipt, Receipts};
+use super::rule_output::{RuleOutput, Source};
 use crate::base::fingerprint::{LargeValues, fingerprint_of};
 use crate::exchange::keys::identity::{
     Compat, DerivationSettings, PluginOutput, compared_parts, derivation_of, retention_of,
@@ -44,7 +44,10 @@ impl Receipts {
             let only_with = match source {
                 Source::Plugins => Vec::new(),
                 Source::Alternative => identities(context, *rule, output),
-                Source::Superseded | Source::Frozen | Source::WithoutOptionalScope => continue,
+                Source::Superseded
+                | Source::Frozen
+                | Source::WithoutOptionalScope
+                | Source::EarlierTenant => continue,
             };
             let receipt = receipt(context, *rule, output);
             receipts.list.extend(receipt.map(|receipt| Receipt { only_with, ..receipt }));

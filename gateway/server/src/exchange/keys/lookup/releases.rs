@@ -3,8 +3,8 @@
 use oncegate_core::{Operation, Record};
 use oncegate_policy::internal::{Guard, Overlap};
 
-use super::outputs::{RuleOutput, Source};
 use super::plan::Access;
+use super::rule_output::{RuleOutput, Source};
 use crate::base::owner;
 use crate::exchange::keys::identity::{
     Compat, Derivation, DerivationError, DerivationSettings, ScopeBasis, derivation_of,
@@ -88,7 +88,7 @@ pub(super) fn with_earlier_releases(
     };
     let look_first = Strategy::LookFirst(RecordFilter::Any);
     let strategy = match source {
-        Source::Plugins | Source::Superseded => Strategy::Reserve,
+        Source::Plugins | Source::Superseded | Source::EarlierTenant => Strategy::Reserve,
         Source::Alternative | Source::Frozen => look_first,
         Source::WithoutOptionalScope => Strategy::LookFirst(RecordFilter::Uncorrected),
     };

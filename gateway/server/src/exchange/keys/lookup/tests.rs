@@ -245,7 +245,7 @@ impl Case {
             context,
             parts: Box::new(parts),
             view: Arc::new(view),
-            former: None,
+            caller: Default::default(),
             capture: None,
         }
     }

@@ -1,0 +1,58 @@
+//! Finds the record of a key whose caller has a tenant. The operator names only the user, and the identity has
+//! the tenant too. The record's label has the key and the user, so the store is scanned for it.
+
+use oncegate_core::{Identity, Record, hex};
+use oncegate_policy::internal::Route;
+use oncegate_store::ScanFilter;
+
+use crate::admin::rejection::Rejection;
+use crate::admin::walk::{Walk, with_labels};
+use crate::base::owner;
+use crate::exchange::gateway::Gateway;
+use crate::records::label::{KeyDigest, Label};
+use crate::records::overload::ScopeDigest;
+
+/// How many identities a message lists.
+const LISTED_MAX: usize = 5;
+
+/// The record of the one execution with this key and one of these callers.
+pub(super) async fn record(
+    gateway: &Gateway,
+    route: &Route,
+    key: KeyDigest,
+    callers: &[ScopeDigest],
+) -> Result<Option<(Identity, Record)>, Rejection> {
+    let is_candidate = |(_, record): &(Identity, Record)| {
+        let token = &record.claim.owner;
+        owner::is_of(token, &route.operation) && !owner::is_superseded(token)
+    };
+    let is_wanted = |label: &Label| label.key == key && callers.contains(&label.caller);
+    let (mut found, mut from) = (Vec::<(Identity, Record)>::new(), None);
+    loop {
+        let mut walk = Walk::new(gateway, ScanFilter::All, from);
+        while let Some(mut part) = walk.part().await? {
+            part.retain(is_candidate);
+            for (identity, record, label) in with_labels(gateway, part).await? {
+                let execution = owner::execution_of(&record.claim.owner);
+                let is_new =
+                    found.iter().all(|(_, it)| owner::execution_of(&it.claim.owner) != execution);
+                if is_new && found.len() < LISTED_MAX && label.as_ref().is_some_and(is_wanted) {
+                    found.push((identity, record));
+                }
+            }
+        }
+        from = walk.next;
+        if from.is_none() {
+            break;
+        }
+    }
+    if found.len() > 1 {
+        let identities: Vec<String> = found.iter().map(|(identity, _)| hex(&identity.0)).collect();
+        let rule = format!(
+            "was used in several tenants of this user. Name the record by its identity instead: {}",
+            identities.join(", ")
+        );
+        return Err(Rejection::field("key", rule));
+    }
+    Ok(found.pop())
+}

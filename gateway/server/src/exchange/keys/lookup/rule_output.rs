@@ -1,0 +1,29 @@
+//! One way in which a request may have been recorded: a plugin output under a key rule.
+
+use oncegate_policy::internal::KeyRule;
+
+use crate::exchange::keys::identity::PluginOutput;
+
+/// One plugin output, and the rule that it belongs to.
+pub(super) struct RuleOutput<'a> {
+    pub(super) rule: KeyRule<'a>,
+    pub(super) output: PluginOutput,
+    pub(super) source: Source,
+}
+
+/// Where an output comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Source {
+    /// The current plugins. Their records decide about a request.
+    Plugins,
+    /// The plugin reports it as its earlier output: the parts after `or`.
+    Alternative,
+    /// The plugins as 0.2.0 or 0.3.0 runs them. See [`super::superseded`].
+    Superseded,
+    /// The plugins as 0.1.0 ran them.
+    Frozen,
+    /// The plugin before it got that setting. See [`super::optional_scope`].
+    WithoutOptionalScope,
+    /// The current plugins, for the caller as an earlier setting `tenant` saw it. See [`super::tenants`].
+    EarlierTenant,
+}

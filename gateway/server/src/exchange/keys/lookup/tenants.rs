@@ -1,0 +1,75 @@
+//! The records from before an authenticator got an entry in `tenant`. Adding one needs no overlap.
+//!
+//! The store's history tells for how long such records can live. Until then, an execution also holds the record
+//! of each earlier setting. So gateways that still have that setting replay it, and so does a rollback.
+//!
+//! Several of today's tenants share that record. One that is held in this way is marked as
+//! [superseded](super::superseded), and the next tenant continues without it. Only an unmarked record, which does
+//! not say whose it is, counts for all of them.
+//!
+//! With receipts the record is not marked, and counts for all tenants as in an overlap. A gateway with the earlier
+//! setting may send the request again, so the upstream must also have the receipt that they share.
+
+use oncegate_policy::internal::KeyRule;
+
+use super::rule_output::{RuleOutput, Source};
+use crate::exchange::keys::identity::PluginOutput;
+use crate::exchange::request::context::Context;
+use crate::fleet::history::tenants::Records;
+use crate::rules::auth::Tenant;
+
+/// Gives the outputs of one rule their tenant, and adds those of the earlier settings.
+pub(super) fn apply<'a>(
+    context: &Context,
+    rule: KeyRule<'a>,
+    tenant: &Tenant,
+    outputs: Vec<RuleOutput<'a>>,
+) -> Vec<RuleOutput<'a>> {
+    if tenant.is_empty() {
+        return outputs;
+    }
+    let mut earlier: Vec<Tenant> = Vec::new();
+    for former in earlier_tenants(context, rule, tenant, Records::Made) {
+        if former != *tenant && !earlier.contains(&former) {
+            earlier.push(former);
+        }
+    }
+    let has_receipts = context.guard().receipts;
+    let (mut own, mut former) = (Vec::new(), Vec::new());
+    for listed in outputs {
+        // 0.1.0 had no tenants.
+        if listed.source == Source::Frozen {
+            own.push(listed);
+            continue;
+        }
+        let under = |tenant: &Tenant, source| {
+            let output = PluginOutput { tenant: tenant.clone(), ..listed.output.clone() };
+            RuleOutput { rule, output, source }
+        };
+        let is_marked = listed.source == Source::Plugins && !has_receipts;
+        let source = if is_marked { Source::EarlierTenant } else { listed.source };
+        own.push(under(tenant, listed.source));
+        former.extend(earlier.iter().map(|tenant| under(tenant, source)));
+    }
+    // The last output of the plugins is the primary one, and an overlap comes first.
+    let (mut first, second) = if has_receipts { (former, own) } else { (own, former) };
+    first.extend(second);
+    first
+}
+
+/// Whether the request's own record is also that of an earlier setting, which a tenant may be holding.
+pub(super) fn may_be_held(context: &Context, tenant: &Tenant) -> bool {
+    earlier_tenants(context, context.rule(), tenant, Records::Held).contains(tenant)
+}
+
+/// The tenant by each earlier setting that may have such `records`.
+fn earlier_tenants(
+    context: &Context,
+    rule: KeyRule<'_>,
+    tenant: &Tenant,
+    records: Records,
+) -> Vec<Tenant> {
+    let fields = context.generation.policy.tenant_fields(rule.scope);
+    let settings = context.gateway.fleet.history.tenants.earlier(rule, fields, records);
+    settings.iter().map(|pointers| tenant.restricted_to(pointers)).collect()
+}

@@ -1,0 +1,148 @@
+//! Which settings `tenant` the policies on this store have had, and for how long their records can live.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use arc_swap::ArcSwap;
+use oncegate_policy::internal::{KeyRule, TenantField};
+
+use crate::base::clock;
+use crate::rules::epoch::policy_history::ACTIVE_WINDOW;
+use crate::rules::epoch::stored::ScopeUse;
+use crate::rules::epoch::{TenantSetting, describe_scope};
+
+/// The records of an earlier setting.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Records {
+    /// Those that gateways with that setting have made.
+    Made,
+    /// Also those that later gateways have held for them.
+    Held,
+}
+
+/// When the last records of one setting expire, in seconds since 1970.
+#[derive(Clone, Copy, Default)]
+struct Expiry {
+    made: u64,
+    held: u64,
+}
+
+type ByOperation = HashMap<String, HashMap<TenantSetting, Expiry>>;
+
+#[derive(Default)]
+pub(crate) struct TenantHistory {
+    known: ArcSwap<ByOperation>,
+    /// Whether the store's history has been read.
+    is_complete: AtomicBool,
+}
+
+impl TenantHistory {
+    /// The JSON pointers of each setting that had fewer of the rule's `fields`, and may have such `records`.
+    pub(crate) fn earlier(
+        &self,
+        rule: KeyRule<'_>,
+        fields: &[TenantField],
+        records: Records,
+    ) -> Vec<Vec<String>> {
+        if fields.is_empty() {
+            return Vec::new();
+        }
+        // Without the history, a policy without any tenant may have served.
+        let mut earlier =
+            Vec::from_iter((!self.is_complete.load(Ordering::Acquire)).then(Vec::new));
+        let known = self.known.load();
+        let settings = known.get(rule.operation.as_str()).into_iter().flatten();
+        // Nearly always there is none, so this allocates nothing.
+        let mut shorter = settings.filter(|(it, _)| it.pointers.len() < fields.len()).peekable();
+        if shorter.peek().is_none() {
+            return earlier;
+        }
+        let (own, now) = (TenantSetting::new(describe_scope(rule.scope), fields), clock::seconds());
+        let is_alive = |expiry: &Expiry| match records {
+            Records::Made => now <= expiry.made,
+            Records::Held => now <= expiry.held,
+        };
+        let alive = shorter.filter(|(setting, expiry)| own.extends(setting) && is_alive(expiry));
+        earlier.extend(alive.map(|(setting, _)| setting.pointers.clone()));
+        // All gateways reserve in the same order.
+        earlier.sort_unstable();
+        earlier.dedup();
+        earlier
+    }
+
+    /// Adds scopes, each with the time at which a gateway last used it. What is known stays until it expires,
+    /// also if the store's history forgets it.
+    pub(super) fn add(&self, scopes: &[(&ScopeUse, u64)], now: u64) {
+        self.known.rcu(|known| {
+            let mut known = ByOperation::clone(known);
+            for &(scope, used) in scopes {
+                let settings = known.entry(scope.operation.clone()).or_default();
+                let expiry = settings.entry(scope.setting.clone()).or_default();
+                // A gateway may go on serving for a while after its last entry in the history.
+                let used = used.min(scope.until.unwrap_or(used)).saturating_add(ACTIVE_WINDOW);
+                let made = used.saturating_add(scope.record_lifetime);
+                expiry.made = expiry.made.max(made);
+                expiry.held = expiry.held.max(made.saturating_add(scope.record_lifetime));
+            }
+            known.retain(|_, settings| {
+                settings.retain(|_, expiry| now <= expiry.held);
+                !settings.is_empty()
+            });
+            known
+        });
+    }
+
+    /// As [`Self::add`], for the scopes of all rule sets in the store's history.
+    pub(super) fn add_all(&self, scopes: &[(&ScopeUse, u64)], now: u64) {
+        self.add(scopes, now);
+        self.is_complete.store(true, Ordering::Release);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use oncegate_core::Operation;
+    use oncegate_policy::internal::{BodyComparison, FingerprintRule, ScopeSource};
+
+    use super::*;
+
+    #[test]
+    fn an_earlier_setting_counts_while_its_records_can_live() {
+        let fields = ["a", "b"].map(|name| TenantField::parse(name).expect("a field"));
+        let scope = ScopeSource::Principal { auth: "users".into(), of: "claim sub of i".into() };
+        let operation = Operation::parse("pay").expect("an operation");
+        let fingerprint = FingerprintRule { body: BodyComparison::Raw, headers: Vec::new() };
+        let rule = KeyRule {
+            operation: &operation,
+            plugins: &[],
+            scope: &scope,
+            fingerprint: &fingerprint,
+        };
+        let used = |operation: &str, scope: String, fields: &[TenantField]| ScopeUse {
+            operation: operation.to_owned(),
+            setting: TenantSetting::new(scope, fields),
+            until: None,
+            record_lifetime: 1000,
+        };
+        let (history, now) = (TenantHistory::default(), clock::seconds());
+        let none = Vec::<String>::new;
+        assert_eq!(history.earlier(rule, &fields, Records::Made), [none()], "not read yet");
+
+        let unrelated = [
+            used("pay", describe_scope(&scope), &fields),
+            used("pay", "shared".to_owned(), &[]),
+            used("refund", describe_scope(&scope), &[]),
+        ];
+        history.add_all(&unrelated.each_ref().map(|scope| (scope, now)), now);
+        assert!(history.earlier(rule, &fields, Records::Held).is_empty());
+
+        let [without, shorter] = [0, 1].map(|n| used("pay", describe_scope(&scope), &fields[..n]));
+        history.add(&[(&without, now - 1500), (&shorter, now - 500)], now);
+        let a = vec!["/a".to_owned()];
+        assert_eq!(history.earlier(rule, &fields, Records::Made), std::slice::from_ref(&a));
+        assert_eq!(history.earlier(rule, &fields, Records::Held), [none(), a]);
+
+        history.add(&[], now + 1501 + ACTIVE_WINDOW);
+        assert!(history.earlier(rule, &fields, Records::Held).is_empty());
+    }
+}
