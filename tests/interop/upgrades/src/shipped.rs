@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use oncegate_test_support::gateway::Refusal;
 use oncegate_test_support::{Answer, Request};
 
-use self::traffic::Application;
+use self::traffic::{Application, WITH_JWT};
 use self::version::{Version, examples, recipes};
 use crate::files::{expand, here, lines, read, write};
 use crate::live::{Score, stop};
@@ -77,6 +77,7 @@ async fn upgrade(old: &Version, new: &Version, way: Way, name: &str) -> Result<(
     let (home, application) = (scratch.path(), Application::start().await);
     let requests = application.requests(name);
     let policy = deploy(old, way, name, home, &application)?;
+    let (old_file, old_text) = (policy.clone(), read(&policy));
     let answers = serve(old, &policy, home, &requests).await?;
     if let Some(answer) = answers.iter().find(|answer| answer.outcome() != Some("fresh")) {
         return Err(format!("the release does not guard the request of traffic.rs: {answer:?}"));
@@ -94,7 +95,19 @@ async fn upgrade(old: &Version, new: &Version, way: Way, name: &str) -> Result<(
         retry.outcome() != Some("replayed") || retry.body != first.body
     };
     let different = answers.iter().zip(&retries).find(differs);
-    different.map_or(Ok(()), |(_, retry)| Err(format!("answers {}", retry.status)))
+    if let Some((_, retry)) = different {
+        return Err(format!("answers {}", retry.status));
+    }
+    // The new policy stores a tenant's records elsewhere, so it must hold the old ones too.
+    if name == format!("json{WITH_JWT}") {
+        let later = [application.later_request()];
+        serve(new, &policy, home, &later).await?;
+        write(&old_file, old_text);
+        if serve(old, &old_file, home, &later).await?[0].outcome() != Some("replayed") {
+            return Err("runs again after a rollback".to_owned());
+        }
+    }
+    Ok(())
 }
 
 /// Writes the policy into this folder, and returns its path.

@@ -5,6 +5,10 @@ use oncegate_test_support::sender::{self, SECRET};
 use oncegate_test_support::{Reply, Request, Upstream};
 use serde_json::json;
 
+/// The audience of the example with JWTs.
+pub(super) const AUDIENCE: &str = "gift-cards";
+/// Ends the name of a recipe that gets `--caller jwt`.
+pub(super) const WITH_JWT: &str = "-with-jwt";
 const ID: &str = "0b1f5c52-7c1e-4d0a-9a57-3f6f2f6d8e41";
 /// The headers in which a policy looks for a key or a caller.
 const HEADERS: [&str; 9] = [
@@ -19,7 +23,8 @@ const HEADERS: [&str; 9] = [
     "X-Amz-Sns-Message-Id",
 ];
 const ACCOUNTS: [&str; 3] = ["Stripe-Account", "OpenAI-Project", "Anthropic-Workspace-Id"];
-const KEY_SET: &str = "/.well-known/jwks.json";
+/// Every path below this one has the key set.
+const KEY_SET: &str = "/.well-known/";
 const RECEIPT: &str = "Idempotency-Receipt";
 
 pub(super) struct Application {
@@ -34,18 +39,24 @@ impl Application {
         upstream.always(move |call| {
             // A success in JSON-RPC and in GraphQL.
             let success = r#"{"jsonrpc":"2.0","id":1,"result":{"content":[]},"data":{"pay":1}}"#;
-            let reply =
-                Reply::status(200).json(if call.path() == KEY_SET { &keys } else { success });
+            let reply = Reply::status(200).json(if call.path().starts_with(KEY_SET) {
+                &keys
+            } else {
+                success
+            });
             match call.headers.one(RECEIPT) {
                 Some(receipt) => reply.header(RECEIPT, receipt),
                 None => reply,
             }
         });
-        Self { upstream, token: issuer.token_with("ana", json!({ "aud": "gift-cards" })) }
+        Self {
+            upstream,
+            token: issuer.token_with("ana", json!({ "aud": AUDIENCE, "org_id": "acme" })),
+        }
     }
 
     pub(super) fn runs(&self) -> usize {
-        self.upstream.executions().iter().filter(|call| call.path() != KEY_SET).count()
+        self.upstream.executions().iter().filter(|call| !call.path().starts_with(KEY_SET)).count()
     }
 
     /// Points a policy to this application, which speaks HTTP/1, and lets its records outlive a slow restart.
@@ -69,7 +80,7 @@ impl Application {
             json!({ "jsonrpc": "2.0", "id": 1, "method": method, "params": params }).to_string()
         };
         let event = json!({ "id": ID, "detail-type": "paid", "subscription": "s", "message": { "messageId": ID } });
-        let paths: &[&str] = match name {
+        let paths: &[&str] = match name.trim_end_matches(WITH_JWT) {
             "a2a" | "json-rpc.toml" => return vec![self.post("/a2a", &call("message/send"))],
             "mcp" | "mcp.toml" => return vec![self.post("/mcp", &call("tools/call"))],
             "graphql" => return vec![self.post("/graphql", r#"{"query":"mutation Pay { pay }"}"#)],
@@ -111,6 +122,14 @@ impl Application {
             _ => &["/v1/payments"],
         };
         paths.iter().map(|path| self.post(path, &event.to_string())).collect()
+    }
+
+    /// A write that is not among the [`Self::requests`].
+    pub(super) fn later_request(&self) -> Request {
+        of_caller("/v1/payments")
+            .key("later")
+            .header("Authorization", format!("Bearer {}", self.token))
+            .json("{}")
     }
 
     /// With every kind of key, caller and signature.

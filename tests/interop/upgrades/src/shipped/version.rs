@@ -4,9 +4,11 @@ use std::path::Path;
 use std::process::Command;
 
 use oncegate_test_support::gateway::{Launch, binary};
+use oncegate_test_support::issuer::ISSUER;
 use oncegate_test_support::operator;
 use oncegate_test_support::sender::EXAMPLE_SECRETS;
 
+use super::traffic::{AUDIENCE, WITH_JWT};
 use crate::files::{here, read};
 use crate::release::Release;
 use crate::setup::{SECRET, START_TIMEOUT, with_release};
@@ -27,7 +29,12 @@ pub(super) fn recipes(release: &Release) -> Vec<String> {
         return RECIPES_OF_0_3_0.map(str::to_owned).into();
     }
     let files = files(release, "policies/recipes/");
-    files.iter().filter_map(|file| file.strip_suffix(".toml")).map(str::to_owned).collect()
+    let mut names: Vec<String> =
+        files.iter().filter_map(|file| file.strip_suffix(".toml")).map(str::to_owned).collect();
+    if !release.is_before("0.5.0") {
+        names.extend(["json", "graphql", "openai"].map(|recipe| format!("{recipe}{WITH_JWT}")));
+    }
+    names
 }
 
 pub(super) fn examples(release: &Release) -> Vec<String> {
@@ -58,13 +65,20 @@ impl Version {
             Self::Released(release) => release.program(),
             Self::Today => binary(),
         });
-        init.args([
-            "init",
-            "--force",
-            "--upstream=http://127.0.0.1:9",
-            "--caller=header:X-Account",
-        ]);
-        let output = operator::run(init.args(["--api", recipe]).current_dir(folder));
+        init.args(["init", "--force", "--upstream=http://127.0.0.1:9"]);
+        match recipe.strip_suffix(WITH_JWT) {
+            Some(recipe) => init.args([
+                "--api",
+                recipe,
+                "--caller=jwt",
+                "--issuer",
+                ISSUER,
+                "--audience",
+                AUDIENCE,
+            ]),
+            None => init.args(["--api", recipe, "--caller=header:X-Account"]),
+        };
+        let output = operator::run(init.current_dir(folder));
         match output.code == Some(0) && output.err.is_empty() {
             true => Ok(()),
             false => Err(format!("init of {} says: {}", self.name(), output.err)),
