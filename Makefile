@@ -248,8 +248,10 @@ clients: setup-clients$(if $(filter quick,$(CLIENTS)),-quick) build
 	@$(BUILT)/clients $(CLIENTS)
 
 # Each recipe, as `oncegate init` writes it, with its real client: all, some, or a quick choice, as in
-# make recipes RECIPES="forms mcp" or RECIPES=quick. Last line: `recipes: N passed of N, …`.
+# make recipes RECIPES="forms mcp" or RECIPES=quick. Last line: `recipes: N passed of N, …`. Before that, every
+# recipe gets requests that differ in one thing from an earlier one: `near twins: N sent, 0 swallowed`.
 recipes: setup-recipes$(if $(filter quick,$(RECIPES)),-quick) build
+	@$(BUILT)/harness twins
 	@$(BUILT)/recipes $(RECIPES)
 
 # The four examples in deploy/receipts: 2,000 orders each, under kills, failed commits, throttling, redirects and an

@@ -13,7 +13,7 @@ use environment::BuildEnvironment;
 use iteration::{Iteration, Project};
 use serde_json::Value;
 
-use crate::chain;
+use crate::{chain, twins};
 
 /// Those whose plugins also serve the chain experiment: one of each kind of runtime.
 const IN_THE_CHAIN: [&str; 3] = ["go", "typescript", "python"];
@@ -107,6 +107,9 @@ impl PluginBuilder {
         checks::compare_template(environment, language, &component, "by-body.jsonl")?;
         fs::copy(&component, component.with_file_name(BY_BODY))?;
 
+        project.read_whole_body(&checks::in_plugins("conformance/whole-body").join(language))?;
+        checks::reads_whole_body(environment, language, &component)?;
+
         if let Some((_, sources)) = EXAMPLES.iter().find(|(name, _)| *name == language) {
             project.build_with(&checks::in_plugins(sources))?;
             checks::compare_example(environment, language, &component).context(*sources)?;
@@ -121,6 +124,13 @@ impl PluginBuilder {
         }
         checks::a_refund_is_no_retry(&self.0.place(language).join(BY_HEADER)).await;
         Some(format!("{language} does not take a refund for a retry of the payment"))
+    }
+
+    /// Sends near twins through a gateway with the unchanged template.
+    pub async fn tells_twins_apart(&self, language: &str) -> Result<String> {
+        let tally = twins::template::run(language, &self.0.place(language).join(BY_HEADER)).await?;
+        ensure!(tally.swallowed.is_empty(), "{tally}");
+        Ok(format!("{language}: {tally}"))
     }
 
     /// Builds the template for plugins that know the answers of an upstream, in the languages that have it.

@@ -10,3 +10,4 @@ pub mod growth;
 pub mod languages;
 pub mod misconfigure;
 pub mod postgres_failover;
+pub mod twins;

@@ -5,8 +5,8 @@
 
 pub(crate) mod api;
 mod damage;
-mod recipes;
-mod site;
+pub(crate) mod recipes;
+pub(crate) mod site;
 mod trial;
 mod warnings;
 

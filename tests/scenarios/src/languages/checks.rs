@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use oncegate_test_support::http1::Request;
 use oncegate_test_support::policy::{Policy, Route};
 use oncegate_test_support::{Gateway, Store, StoreKind, Upstream};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::environment::{BuildEnvironment, text};
 
@@ -34,6 +34,33 @@ pub(super) fn compare_template(
     let said = environment.plugin(name, &[&["check"], &arguments[..]].concat(), 0)?;
     ensure!(!said.besides.contains("warning: "), "{}", said.besides);
     ensure!(!said.printed.contains("\nnote "), "{}", said.printed);
+    Ok(())
+}
+
+/// Two payrolls that differ only in their last row, after a megabyte, get two keys.
+pub(super) fn reads_whole_body(
+    environment: &BuildEnvironment,
+    name: &str,
+    component: &Path,
+) -> Result<()> {
+    let rows: String =
+        (0..25_000).map(|row| format!("DE89370400440532013000,Employee {row},1000.00\n")).collect();
+    let line = |last: &str| {
+        format!("{}\n", json!({ "url": "/payrolls", "body": format!("{rows}{last}") }))
+    };
+    let requests = component.with_file_name("payrolls.jsonl");
+    fs::write(&requests, ["total,1", "total,2", "total,1"].map(line).concat())?;
+    let run = ["run", "--json", "--wall-time", "3000", &text(component), &text(&requests)];
+    let said = environment.plugin(name, &run, 0)?;
+    ensure!(!said.besides.contains("warning: "), "{}", said.besides);
+    let decisions: Vec<Value> =
+        said.printed.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
+    let keys: Vec<&str> =
+        decisions.iter().filter_map(|decision| decision["key"].as_str()).collect();
+    ensure!(
+        keys.len() == 3 && keys[0] != keys[1] && keys[0] == keys[2],
+        "the keys of three payrolls: {keys:?}"
+    );
     Ok(())
 }
 

@@ -6,7 +6,7 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use super::environment::{BuildEnvironment, text};
 
@@ -80,6 +80,27 @@ impl<'s> Project<'s> {
         let (file, source) = replacement(&readme).context("the README has no second plugin")?;
         fs::write(place.join(file), source)?;
         self.turn()
+    }
+
+    /// Builds the plugin in `sources`, which must have each line of the README's section about the whole body.
+    pub(super) fn read_whole_body(&self, sources: &Path) -> Result<()> {
+        let place = self.environment.place(self.name);
+        let readme = fs::read_to_string(place.join("README.md"))?;
+        let (file, _) = replacement(&readme).context("the README has no second plugin")?;
+        let source = fs::read_to_string(
+            sources.join(Path::new(file).file_name().context("a file's name")?),
+        )?;
+        let section =
+            readme.split("## The whole body").nth(1).context("the README has no such section")?;
+        for line in section.split("```").nth(1).context("a block of code")?.lines().skip(1) {
+            ensure!(
+                source.contains(line.trim()),
+                "{} lacks the README's line `{line}`",
+                sources.display()
+            );
+        }
+        fs::write(place.join(file), source)?;
+        self.shell(&self.build)
     }
 
     /// Copies a folder of sources into the project, and builds it.

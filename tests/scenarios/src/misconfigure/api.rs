@@ -77,7 +77,11 @@ async fn execute(
     if let Some(receipt) = head.headers.get(RECEIPT) {
         response = response.header(RECEIPT, receipt);
     }
-    if head.headers.get(CONTENT_TYPE).is_some_and(|kind| kind == GRPC) {
+    if head
+        .headers
+        .get(CONTENT_TYPE)
+        .is_some_and(|kind| kind.as_bytes().starts_with(GRPC.as_bytes()))
+    {
         let mut trailers = HeaderMap::new();
         trailers.insert("grpc-status", HeaderValue::from_static("0"));
         let empty_message = Full::new(Bytes::from_static(&[0; 5]));

@@ -9,32 +9,34 @@ use oncegate_test_support::sources::repository;
 use super::api::{GRPC, WRITE};
 
 /// The usual header of a key.
-pub(super) const KEY_HEADER: &str = "Idempotency-Key";
+pub(crate) const KEY_HEADER: &str = "Idempotency-Key";
 
 const KEY: Header = (KEY_HEADER, "{id}");
-const TOKEN: Header = ("Authorization", "Bearer token-of-{caller}");
-const JSON: Header = ("Content-Type", "application/json");
-const ORDER: &str = r#"{"order":"{id}"}"#;
+pub(crate) const TOKEN: Header = ("Authorization", "Bearer token-of-{caller}");
+pub(crate) const JSON: Header = ("Content-Type", "application/json");
+pub(crate) const ORDER: &str = r#"{"order":"{id}","note":"{text}"}"#;
 const BY_TOKEN: Option<&str> = Some("authorization");
 
-type Header = (&'static str, &'static str);
+pub(crate) type Header = (&'static str, &'static str);
 
-pub(super) struct Recipe {
-    pub(super) name: &'static str,
+pub(crate) struct Recipe {
+    pub(crate) name: &'static str,
     /// `--caller` of `init`.
-    pub(super) caller: Option<&'static str>,
+    pub(crate) caller: Option<&'static str>,
     /// Several, if the recipe finds keys in several places.
-    pub(super) clients: &'static [Client],
+    pub(crate) clients: &'static [Client],
 }
 
-/// A POST, in which `{id}` stands for the UUID of a write, and `{caller}` for the number of the client.
-pub(super) struct Client {
-    path: &'static str,
-    headers: &'static [Header],
-    body: &'static str,
+/// A POST, in which `{id}` stands for the UUID of a write, and `{caller}` for the number of the client. `{text}`
+/// in the body is a value that the API acts on.
+pub(crate) struct Client {
+    pub(crate) path: &'static str,
+    pub(crate) headers: &'static [Header],
+    /// For gRPC, the only field of the message.
+    pub(crate) body: &'static str,
 }
 
-pub(super) const RECIPES: &[Recipe] = &[
+pub(crate) const RECIPES: &[Recipe] = &[
     Recipe {
         name: "a2a",
         caller: BY_TOKEN,
@@ -42,7 +44,7 @@ pub(super) const RECIPES: &[Recipe] = &[
             path: "/a2a",
             headers: &[JSON, TOKEN],
             body: r#"{"jsonrpc":"2.0","id":1,"method":"SendMessage",
-                "params":{"message":{"messageId":"{id}"}}}"#,
+                "params":{"message":{"messageId":"{id}","parts":[{"text":"{text}"}]}}}"#,
         }],
     },
     Recipe {
@@ -83,7 +85,7 @@ pub(super) const RECIPES: &[Recipe] = &[
         clients: &[Client {
             path: "/eventbridge",
             headers: &[JSON],
-            body: r#"{"id":"{id}","detail-type":"order"}"#,
+            body: r#"{"id":"{id}","detail-type":"order","detail":"{text}"}"#,
         }],
     },
     Recipe {
@@ -97,7 +99,7 @@ pub(super) const RECIPES: &[Recipe] = &[
                 ("Accept", "text/html"),
                 ("Sec-Fetch-Mode", "navigate"),
             ],
-            body: "order={id}",
+            body: "order={id}&note={text}",
         }],
     },
     Recipe {
@@ -106,7 +108,7 @@ pub(super) const RECIPES: &[Recipe] = &[
         clients: &[Client {
             path: "/graphql",
             headers: &[JSON, TOKEN],
-            body: r#"{"query":"mutation Order { order(item: \"{id}\") }"}"#,
+            body: r#"{"query":"mutation Order { order(item: \"{id}\", note: \"{text}\") }"}"#,
         }],
     },
     Recipe {
@@ -115,8 +117,7 @@ pub(super) const RECIPES: &[Recipe] = &[
         clients: &[Client {
             path: "/shop.Shop/Order",
             headers: &[("Content-Type", GRPC), ("TE", "trailers"), TOKEN, KEY],
-            // A message of 38 bytes, whose field 1 has 36.
-            body: "\0\0\0\0\x26\x0a\x24{id}",
+            body: "{id}{text}",
         }],
     },
     Recipe {
@@ -132,19 +133,19 @@ pub(super) const RECIPES: &[Recipe] = &[
                 path: "/mcp",
                 headers: &[JSON, TOKEN],
                 body: r#"{"jsonrpc":"2.0","id":1,"method":"tools/call",
-                    "params":{"name":"order","arguments":{"idempotency_key":"{id}"}}}"#,
+                    "params":{"name":"order","arguments":{"idempotency_key":"{id}","note":"{text}"}}}"#,
             },
             Client {
                 path: "/mcp",
                 headers: &[JSON, TOKEN, KEY],
                 body: r#"{"jsonrpc":"2.0","id":1,"method":"tools/call",
-                    "params":{"name":"order","arguments":{"item":"{id}"}}}"#,
+                    "params":{"name":"order","arguments":{"item":"{id}","note":"{text}"}}}"#,
             },
             Client {
                 path: "/mcp",
                 headers: &[JSON, TOKEN],
                 body: r#"{"jsonrpc":"2.0","id":1,"method":"tools/call",
-                    "params":{"name":"book_room","arguments":{"room":"{id}"}}}"#,
+                    "params":{"name":"book_room","arguments":{"room":"{id}","note":"{text}"}}}"#,
             },
         ],
     },
@@ -178,7 +179,7 @@ pub(super) const RECIPES: &[Recipe] = &[
             Client {
                 path: "/pubsub",
                 headers: &[JSON],
-                body: r#"{"subscription":"orders","message":{"messageId":"{id}"}}"#,
+                body: r#"{"subscription":"orders","message":{"messageId":"{id}","data":"{text}"}}"#,
             },
             Client {
                 path: "/pubsub",
@@ -221,7 +222,11 @@ pub(super) const RECIPES: &[Recipe] = &[
     Recipe {
         name: "webhook-by-id",
         caller: None,
-        clients: &[Client { path: "/webhooks", headers: &[JSON], body: r#"{"id":"{id}"}"# }],
+        clients: &[Client {
+            path: "/webhooks",
+            headers: &[JSON],
+            body: r#"{"id":"{id}","note":"{text}"}"#,
+        }],
     },
     Recipe {
         name: "webhooks",
@@ -244,16 +249,33 @@ pub(super) const RECIPES: &[Recipe] = &[
 ];
 
 impl Recipe {
-    pub(super) fn has_key_header(&self) -> bool {
+    pub(crate) fn has_key_header(&self) -> bool {
         self.clients.iter().any(|client| client.headers.contains(&KEY))
     }
 }
 
 impl Client {
+    pub(crate) fn content(&self, id: &str, text: &str) -> Vec<u8> {
+        let content = self.body.replace("{id}", id).replace("{text}", text).into_bytes();
+        if !self.headers.contains(&("Content-Type", GRPC)) {
+            return content;
+        }
+        // Field 1, and its length as a varint.
+        let (mut message, mut length) = (vec![0x0a], content.len());
+        while length >= 0x80 {
+            message.push(length.to_le_bytes()[0] | 0x80);
+            length >>= 7;
+        }
+        message.push(length.to_le_bytes()[0]);
+        message.extend(content);
+        let length = u32::try_from(message.len()).expect("a small message");
+        [&[0], &length.to_be_bytes()[..], &message].concat()
+    }
+
     /// `key_header` is how the client spells [`KEY_HEADER`].
-    pub(super) fn request(&self, id: &str, caller: usize, key_header: &str) -> Request {
+    pub(crate) fn request(&self, id: &str, caller: usize, key_header: &str) -> Request {
         let fill = |text: &str| text.replace("{id}", id).replace("{caller}", &caller.to_string());
-        let request = Request::post(self.path).header(WRITE, id).body(fill(self.body));
+        let request = Request::post(self.path).header(WRITE, id).body(self.content(id, "none"));
         self.headers.iter().fold(request, |request, &(name, value)| {
             request.header(if name == KEY_HEADER { key_header } else { name }, fill(value))
         })
@@ -261,7 +283,7 @@ impl Client {
 }
 
 /// Fails if the repository has a recipe that [`RECIPES`] lacks.
-pub(super) fn check_complete() -> Result<()> {
+pub(crate) fn check_complete() -> Result<()> {
     for entry in fs::read_dir(repository().join("policies/recipes"))? {
         if let Some(name) = entry?.file_name().to_string_lossy().strip_suffix(".toml") {
             let is_listed = RECIPES.iter().any(|recipe| recipe.name == name);

@@ -166,8 +166,8 @@ impl Effects {
 }
 
 /// Whether the client sees a success. gRPC and JSON-RPC report errors under the status 200.
-async fn succeeds(gateway: &Gateway, write: &Request) -> bool {
-    if write.headers().one("Content-Type") != Some(GRPC) {
+pub(crate) async fn succeeds(gateway: &Gateway, write: &Request) -> bool {
+    if !write.headers().one("Content-Type").is_some_and(|kind| kind.starts_with(GRPC)) {
         let answer = gateway.send(write.clone()).await;
         return answer.status == 200 && !answer.text().to_lowercase().contains("error");
     }
@@ -181,7 +181,7 @@ async fn succeeds(gateway: &Gateway, write: &Request) -> bool {
     answer.is_ok_and(|answer| answer.trailers.one("grpc-status") == Some("0"))
 }
 
-fn uuid() -> String {
+pub(crate) fn uuid() -> String {
     let hex = format!("{:032x}", rand::random::<u128>());
     format!("{}-{}-4{}-8{}-{}", &hex[..8], &hex[8..12], &hex[13..16], &hex[17..20], &hex[20..])
 }

@@ -45,5 +45,6 @@ async fn more(builder: &PluginBuilder, outcome: &LanguageResult) -> Result<Vec<S
     let answers = builder.knows_answers(outcome.language).context("the template for answers")?;
     let chain = builder.serves_the_chain(outcome.language).await.context("the chain")?;
     let refund = builder.serves_a_refund(outcome.language).await;
-    Ok(answers.into_iter().chain(chain).chain(refund).collect())
+    let twins = builder.tells_twins_apart(outcome.language).await.context("near twins")?;
+    Ok(answers.into_iter().chain(chain).chain(refund).chain([twins]).collect())
 }

@@ -10,6 +10,7 @@ mod languages;
 mod misconfigure;
 mod postgres_failover;
 mod shadow;
+mod twins;
 
 use std::process::ExitCode;
 
@@ -22,7 +23,7 @@ const USAGE: &str = "usage: harness canary | chain \
                      | drill [small] [mistake] [standalone | cluster | postgres] \
                      | edge | faults [ID… | --table] | growth [ID…] \
                      | languages [LANGUAGE…] | misconfigure [seed=N] [recipe=NAME] [case=NAME] [by=WAY] \
-                     | postgres-failover [COUNT] [asynchronous] | shadow [FILE]";
+                     | postgres-failover [COUNT] [asynchronous] | shadow [FILE] | twins [RECIPE…]";
 
 #[tokio::main]
 async fn main() -> Result<ExitCode> {
@@ -43,6 +44,7 @@ async fn main() -> Result<ExitCode> {
         "misconfigure" => misconfigure::run(&arguments).await,
         "postgres-failover" => postgres_failover::run(&arguments).await,
         "shadow" => shadow::run(arguments.first()).await,
+        "twins" => twins::run(&arguments).await,
         _ => {
             eprintln!("{USAGE}");
             Ok(ExitCode::from(2))
