@@ -1,8 +1,15 @@
 "use server";
 // next.mjs provides `work`.
+import { redirect } from "next/navigation";
 
 export async function save(form) {
-  return `save ${await globalThis.work(`save ${form.get("item")}`)}`;
+  const executions = await globalThis.work(`save ${form.get("item")}`);
+  if (form.get("item").startsWith("moves-")) redirect("/moved");
+  return `save ${executions}`;
+}
+
+export async function remove(row, form) {
+  return `${row} ${await globalThis.work(`${row} ${form.get("item")}`)}`;
 }
 
 export async function publish(form) {

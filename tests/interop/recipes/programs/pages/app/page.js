@@ -1,7 +1,7 @@
 "use client";
 import { useEffect, useState } from "react";
 
-import { publish, save } from "./actions.js";
+import { publish, remove, save } from "./actions.js";
 import { once } from "./once.js";
 
 export default function Page() {
@@ -10,13 +10,13 @@ export default function Page() {
   useEffect(() => setAnswers([]), []);
   if (!answers) return null;
 
-  const form = ([name, action]) => {
+  const form = (name, action, actionName = name) => {
     const shown = async (fields) => {
       const answer = await action(fields);
       setAnswers((before) => [...before, answer]);
     };
     return (
-      <form key={name} id={name} action={location.search === "?keys" ? once(name, shown) : shown}>
+      <form key={name} className={name} action={location.search === "?keys" ? once(actionName, shown) : shown}>
         <input name="item" />
         <button>{name}</button>
       </form>
@@ -24,7 +24,9 @@ export default function Page() {
   };
   return (
     <>
-      {Object.entries({ save, publish }).map(form)}
+      {form("save", save)}
+      {form("publish", publish)}
+      <div data-list="bound">{["bound-a", "bound-b"].map((row) => form(row, remove.bind(null, row), "remove"))}</div>
       <ul id="answers">{answers.map((answer, at) => <li key={at}>{answer}</li>)}</ul>
     </>
   );

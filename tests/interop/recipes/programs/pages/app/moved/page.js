@@ -1,0 +1,3 @@
+export default function Moved() {
+  return <p>moved</p>;
+}
