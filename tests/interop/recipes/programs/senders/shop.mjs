@@ -1,4 +1,4 @@
-// An application that knows nothing about keys, as the upstream behind nginx.
+// An application that knows nothing about keys, as the upstream behind a proxy.
 import { createServer } from "node:http";
 import { Readable } from "node:stream";
 
@@ -17,5 +17,5 @@ serve(createServer(), async ({ method, url, headers, body }) => {
   if (url === "/files") return [201, { executions: await work(`upload of ${body.length}`) }];
   const executions = await work(body);
   if (!executions) return [503, { error: "busy" }, { "retry-after": "1" }];
-  return [201, { executions, ownKey: headers["idempotency-key"], hasId: /^\w{32}$/.test(headers["x-request-id"]) }];
+  return [201, { executions, ownKey: headers["idempotency-key"], hasId: /^[\w-]{32,36}$/.test(headers["x-request-id"]) }];
 });

@@ -1,34 +1,16 @@
-// A client without keys or retries, behind an nginx that repeats requests. nginx has the lines of the guide.
+// A client without keys or retries, behind a proxy that repeats requests: node proxied.mjs nginx|envoy
 import assert from "node:assert/strict";
-import { copyFileSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
-import { resolve } from "node:path";
+import { randomUUID } from "node:crypto";
 
 import * as recipe from "../../../common/recipe.mjs";
 import { exchange } from "./http.mjs";
-import { freePort, start } from "./processes.mjs";
+import { proxies } from "./proxies.mjs";
 
-const MAIN = new URL("../../../../support/nginx.conf", import.meta.url);
-const GUIDE = new URL("../../../../../docs/guide/retries.md", import.meta.url);
-
-async function startNginx(url, more = "") {
-  const port = await freePort();
-  const [, lines] = /```nginx\n(.*?)```/s.exec(readFileSync(GUIDE, "utf8"));
-  const site = lines.replaceAll("127.0.0.1:8080", new URL(url).host).replace("listen 80;", `listen 127.0.0.1:${port};`);
-  assert.notEqual(site.indexOf(`listen 127.0.0.1:${port};`), -1);
-  const folder = resolve(`nginx-${port}`);
-  mkdirSync(folder);
-  copyFileSync(MAIN, `${folder}/nginx.conf`);
-  writeFileSync(`${folder}/http.conf`, `access_log off; ${more}\n${site}`);
-  const nginx = start(["nginx", "-p", folder, "-e", "stderr", "-c", "nginx.conf", "-g", "error_log stderr notice;"]);
-  // It writes this line after it has opened its ports.
-  await nginx.says(/getrlimit/);
-  return { ...nginx, url: `http://127.0.0.1:${port}` };
-}
-
+const startProxy = proxies[process.argv[2]];
 const started = new Map();
 
 async function inFrontOf(url) {
-  if (!started.has(url)) started.set(url, startNginx(url));
+  if (!started.has(url)) started.set(url, startProxy(url));
   return (await started.get(url)).url;
 }
 
@@ -49,23 +31,23 @@ recipe.client({
 
   send: async ({ url, item }) => order(await inFrontOf(url), item),
 
-  /** nginx stops waiting and tries again, while the first attempt still runs. */
+  /** The proxy stops waiting and tries again, while the first attempt still runs. */
   async timeout({ url, direct }) {
     for (const [item, behind, executions] of [["timeout-without-gateway", direct, 2], ["timeout", url, 1]]) {
-      const nginx = await startNginx(behind, "proxy_read_timeout 4s;");
+      const proxy = await startProxy(behind, { attemptSeconds: 4 });
       await recipe.hold(item);
-      const released = nginx.says(/upstream timed out/).then(() => recipe.release(item));
-      await Promise.all([order(nginx.url, item), released]);
-      await nginx.stop();
+      const released = proxy.timesOut().then(() => recipe.release(item));
+      await Promise.all([order(proxy.url, item), released]);
+      await proxy.stop();
       await recipe.expect(item, executions);
     }
   },
 
   /** It is above the largest `max_body`. */
   async "large-upload"({ url }) {
-    const nginx = await startNginx(url, "client_max_body_size 0;");
-    const answer = await exchange(`${nginx.url}/files`, { method: "PUT", body: Buffer.alloc(70_000_000) });
-    await nginx.stop();
+    const proxy = await startProxy(url);
+    const answer = await exchange(`${proxy.url}/files`, { method: "PUT", body: Buffer.alloc(70_000_000) });
+    await proxy.stop();
     assert.equal(answer.status, 201, answer.body);
     await recipe.expect("upload of 70000000", 1);
   },
@@ -90,5 +72,13 @@ recipe.client({
       assert.equal((await order(site, "chosen-id", { "x-request-id": "chosen" })).executions, executions);
     }
     await recipe.expect("chosen-id", 2);
+  },
+
+  /** A service in a private network passes the id of its own request on to three calls, of which two are equal. */
+  async "one-trace"({ url }) {
+    const headers = { "x-request-id": randomUUID(), "x-forwarded-for": "10.0.0.7" };
+    for (const item of ["reserve", "charge", "reserve"]) await order(await inFrontOf(url), item, headers);
+    await recipe.expect("reserve", 2);
+    await recipe.expect("charge", 1);
   },
 });
