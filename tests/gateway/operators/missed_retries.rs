@@ -108,7 +108,7 @@ async fn five_retries_among_sixty_good_requests_are_counted_and_explained_for_ea
 async fn a_first_attempt_whose_client_has_left_counts() {
     let (world, gate) = (start().await, Gate::new());
     world.upstream.next(Reply::status(201).held_by(&gate));
-    let request = signed_in("/v2/orders").header("X-Request-Id", uuid(1)).body([b'a'; 100_000]);
+    let request = signed_in("/v2/orders").header("Webhook-Id", uuid(1)).body([b'a'; 100_000]);
     let first = world.gateway.spawn_send(request.clone());
     world.upstream.until_runs(1).await;
     first.abort();
@@ -171,18 +171,18 @@ async fn what_the_policy_allows_and_what_has_not_run_gives_no_warning() {
         signed_in("/c").key(uuid(3)),
         signed_in("/shadow").key(uuid(3)),
         signed_in("/shadow").header("X-Idempotency-Key", uuid(4)),
-        signed_in("/graphql").header("X-Request-Id", uuid(3)).body(r#"{"query":"{ a }"}"#),
+        signed_in("/graphql").header("Delivery-Key", uuid(3)).body(r#"{"query":"{ a }"}"#),
         signed_in(PAYMENTS),
         Request::get("/orders").key(uuid(3)),
     ] {
         run_twice(&world, request).await;
     }
-    // One trace has several writes.
+    // One delivery causes several writes.
     for number in [5, 6] {
-        let traced = |path| signed_in(path).header("X-Request-Id", uuid(7));
-        world.send(traced(PAYMENTS).key(uuid(number))).await.is_fresh(201);
-        world.send(traced("/d").key(uuid(number))).await;
-        world.send(traced("/d").body(number.to_string())).await;
+        let caused = |path| signed_in(path).header("Webhook-Id", uuid(7));
+        world.send(caused(PAYMENTS).key(uuid(number))).await.is_fresh(201);
+        world.send(caused("/d").key(uuid(number))).await;
+        world.send(caused("/d").body(number.to_string())).await;
     }
     // The gateway sends a request with a receipt again.
     world.upstream.next(Reply::status(502));
@@ -194,6 +194,21 @@ async fn what_the_policy_allows_and_what_has_not_run_gives_no_warning() {
 
     assert_eq!(route_warnings(&world.gateway).await, [""; 0]);
     assert_eq!(world.gateway.metrics().await.sum(METRIC, &[]), 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_trace_or_request_id_is_never_advised_as_a_key() {
+    let world = start().await;
+    for name in ["X-Request-Id", "Request-Id", "X-Correlation-Id", "X-Amzn-Trace-Id", "Traceparent"]
+    {
+        for path in [PAYMENTS, "/open"] {
+            run_twice(&world, signed_in(path).header(name, uuid(1))).await;
+        }
+    }
+    // The same traffic with a real key does get advice.
+    run_twice(&world, signed_in("/own").key(uuid(2))).await;
+    assert_eq!(route_warnings(&world.gateway).await, ["own ran-twice-unread-header"]);
+    assert_eq!(world.gateway.metrics().await.sum(METRIC, &[]), 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -3,7 +3,10 @@
 use http::HeaderName;
 
 /// Key headers without `idempoten` in their name. The manual lists them.
-const OTHER_KEY_HEADERS: [&str; 13] = [
+///
+/// A warning advises reading the key from such a header, so each must identify one operation. A trace or
+/// request id, such as `X-Request-Id`, does not: a service passes it on to every call that it makes.
+const OTHER_KEY_HEADERS: [&str; 12] = [
     "amz-sdk-invocation-id",
     "delivery-key",
     "repeatability-request-id",
@@ -15,7 +18,6 @@ const OTHER_KEY_HEADERS: [&str; 13] = [
     "x-cloudtasks-taskname",
     "x-github-delivery",
     "x-goog-pubsub-message-id",
-    "x-request-id",
     "x-shopify-webhook-id",
 ];
 
@@ -29,7 +31,7 @@ pub(super) fn is_idempotency_header(name: &HeaderName) -> bool {
     name.as_str().starts_with(PART) || name.as_str().contains(PART)
 }
 
-/// Such a header counts only in a request without another key: one `X-Request-Id` may serve several writes.
+/// Such a header counts only in a request without another key.
 pub(super) fn is_other_key_header(name: &HeaderName) -> bool {
     OTHER_KEY_HEADERS.contains(&name.as_str())
 }
