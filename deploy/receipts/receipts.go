@@ -5,6 +5,7 @@ import (
 	"context"
 	"database/sql"
 	"encoding/json"
+	"errors"
 	"log"
 	"net/http"
 	"net/http/httptest"
@@ -26,7 +27,7 @@ var storedHeaders = []string{"Content-Type", "Location", "ETag"}
 
 type receiptTxKey struct{}
 
-// receiptTx is the transaction through which a handler behind keepReceipts must write. It must not commit it.
+// receiptTx is the transaction through which a handler behind keepReceipts must write. It must not commit or roll back.
 func receiptTx(r *http.Request) *sql.Tx { return r.Context().Value(receiptTxKey{}).(*sql.Tx) }
 
 // keepReceipts is a middleware that holds next's answer back until the commit. caller names the signed-in user.
@@ -89,8 +90,12 @@ func withReceipt(db *sql.DB, header string, work func(*sql.Tx) (int, []byte, err
 		return status, body, "", err
 	}
 	for _, id := range ids {
-		if _, err = tx.Exec(`UPDATE receipt SET status = ?, body = ? WHERE id = ?`, status, body, id); err != nil {
+		result, err := tx.Exec(`UPDATE receipt SET status = ?, body = ? WHERE id = ? AND status IS NULL`, status, body, id)
+		if err != nil {
 			return 0, nil, "", err
+		}
+		if rows, _ := result.RowsAffected(); rows != 1 {
+			return 0, nil, "", errors.New("the receipt is gone: the handler must not go on after a rollback")
 		}
 	}
 	return status, body, header, tx.Commit()
@@ -114,7 +119,7 @@ func storeHeaders(tx *sql.Tx, receipts, caller string, all http.Header) error {
 	text, err := json.Marshal(kept)
 	ids, _ := parseReceipts(receipts)
 	for i := 0; i < len(ids) && err == nil; i++ {
-		_, err = tx.Exec(`UPDATE receipt SET caller = ?, headers = ? WHERE id = ?`, caller, text, ids[i])
+		_, err = tx.Exec(`UPDATE receipt SET caller = ?, headers = ? WHERE id = ? AND status IS NULL`, caller, text, ids[i])
 	}
 	return err
 }

@@ -10,14 +10,15 @@ exports.receiptTable = `CREATE TABLE IF NOT EXISTS receipt (
 /** Commits `work` together with its answer, and gives the answer to send. If it throws or refuses, all is rolled back.
  * @param {Pool} pool
  * @param {Pick<import('express').Request, 'get' | 'res'> & { user?: { id?: string | number } }} request
- * @param {(db: PoolConnection) => Promise<Answer>} work must write through `db` only, and neither begin nor commit
+ * @param {(db: PoolConnection) => Promise<Answer>} work must write through `db` only, and not begin, commit or roll back
  * @returns {Promise<Required<Answer>>} */
 exports.withReceipt = async (pool, request, work) => {
   const header = request.get('Idempotency-Receipt');
   const sent = header ? header.split(',').map((receipt) => receipt.trim().split('.')) : [];
   const db = await pool.getConnection();
   try {
-    await db.beginTransaction();
+    // With BEGIN, each statement that follows a rollback, as after a deadlock, would be committed by itself.
+    await db.query('SET autocommit = 0');
     for (const [id, digest] of sent) {
       // A twin waits at the INSERT. Without FOR UPDATE, the SELECT may read a snapshot that lacks the answer.
       await db.execute('INSERT INTO receipt (id, digest) VALUES (?, ?) ON DUPLICATE KEY UPDATE id = id', [id, digest]);
@@ -35,12 +36,14 @@ exports.withReceipt = async (pool, request, work) => {
     if (status >= 400 || status === 307 || status === 308) return { status, body, headers };
     for (const [id] of sent) {
       const values = [request.user?.id?.toString() ?? null, status, JSON.stringify(headers), body, id];
-      await db.execute('UPDATE receipt SET caller = ?, status = ?, headers = ?, body = ? WHERE id = ?', values);
+      const store = 'UPDATE receipt SET caller = ?, status = ?, headers = ?, body = ? WHERE id = ? AND status IS NULL';
+      const { affectedRows } = /** @type {ResultSetHeader} */ ((await db.execute(store, values))[0]);
+      if (affectedRows !== 1) throw new Error('the receipt is gone: `work` must not go on after a rollback');
     }
     await db.commit();
     return { status, body, headers: header ? { ...headers, 'Idempotency-Receipt': header } : headers };
   } finally {
-    await db.rollback().then(() => db.release(), () => db.destroy());
+    await db.rollback().then(() => db.query('SET autocommit = 1')).then(() => db.release(), () => db.destroy());
   }
 };
 

@@ -53,12 +53,17 @@ def with_receipt(view: Callable[..., HttpResponse]) -> Callable[..., Any]:
                 response = request.parser_context["view"].finalize_response(request, response)
             if isinstance(response, SimpleTemplateResponse):
                 response = response.render()
-            Receipt.objects.filter(id__in=sent).update(
+            rows = Receipt.objects.filter(id__in=sent)
+            if "Idempotency-Receipt" not in response:  # otherwise an inner @with_receipt has just filled the rows
+                rows = rows.filter(status=None)
+            stored = rows.update(
                 caller=getattr(getattr(request, "user", None), "pk", None),
                 status=response.status_code,
                 headers={name: response[name] for name in STORED_HEADERS if name in response},
                 body=response.content,
             )
+            if stored != len(sent):
+                raise RuntimeError("the receipt is gone: the view must not roll back the transaction")
             response["Idempotency-Receipt"] = header
         return response
 

@@ -1,7 +1,7 @@
 """Receipts for FastAPI with sqlalchemy[asyncio] on PostgreSQL, for Session and AsyncSession.
 
 Make a router with `APIRouter(route_class=receipt_route(sessions))`. Its handlers must write through
-`request.state.session`. They may commit it: that ends only a savepoint.
+`request.state.session`. They may commit it or roll it back: that ends only a savepoint.
 """
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import asynccontextmanager
@@ -106,12 +106,15 @@ def _begin(db: sa.Connection, _: Session, sent: dict[str, str]) -> Response | No
 
 
 def _commit(db: sa.Connection, session: Session, sent: dict[str, str], response: Response, caller: object) -> None:
-    session.commit()
+    session.flush()
     if sent:
-        db.execute(receipts.update().where(receipts.c.id.in_(list(sent))).values(
+        stored = db.execute(receipts.update().where(receipts.c.id.in_(list(sent)), receipts.c.status.is_(None)).values(
             caller=None if caller is None else str(caller),
             status=response.status_code,
             headers={name: response.headers[name] for name in STORED_HEADERS if name in response.headers},
             body=response.body,
         ))
+        if stored.rowcount != len(sent):
+            raise RuntimeError("the receipt is gone: the handler must not roll back the session's connection")
+    session.commit()  # only after the check: if the receipt's transaction has ended, this is a real commit
     db.commit()

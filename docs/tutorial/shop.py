@@ -38,7 +38,9 @@ def place_order_once(item: str, key: str | None, header: str) -> tuple[str, str]
                 return answer, f"{id}.{digest}"
         answer = place_order(item, key)
         for id, _ in receipts:
-            database.execute("UPDATE receipt SET answer = ? WHERE id = ?", (answer, id))
+            stored = database.execute("UPDATE receipt SET answer = ? WHERE id = ? AND answer IS NULL", (answer, id))
+            if stored.rowcount != 1:
+                raise RuntimeError("the receipt is gone: place_order must not roll back")
     return answer, header
 
 

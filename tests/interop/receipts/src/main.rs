@@ -1,7 +1,7 @@
 //! `make receipts`: the examples in `deploy/receipts`, on real databases and behind real gateways.
 //!
-//! Each example gets orders under faults, then the conformance kit, refusals and its jobs. Effects are
-//! counted in the database. Arguments are `NAME=VALUE`; an empty value is the default.
+//! Each example gets orders under faults, then the conformance kit, refusals, rollbacks and its jobs.
+//! Effects are counted in the database. Arguments are `NAME=VALUE`; an empty value is the default.
 
 mod conformance;
 mod database;
@@ -10,6 +10,7 @@ mod handlers;
 mod jobs;
 mod late_errors;
 mod orders;
+mod rollbacks;
 mod shop;
 
 use std::process::ExitCode;
@@ -56,6 +57,7 @@ async fn main() -> anyhow::Result<ExitCode> {
         let mut checks = vec![
             conformance::all_cases(&shop),
             handlers::run(&shop).await,
+            rollbacks::run(&shop).await,
             jobs::erase(&shop).await,
             jobs::cleanup(&shop).await,
         ];
@@ -110,7 +112,7 @@ mod tests {
         for name in ["receipts.py", "receipts_fastapi.py", "receipts.js", "receipts.go"] {
             let file = repository().join("deploy/receipts").join(name);
             let text = std::fs::read_to_string(file).expect(name);
-            assert!(text.lines().count() <= 130, "{name} has {} lines", text.lines().count());
+            assert!(text.lines().count() <= 140, "{name} has {} lines", text.lines().count());
             assert!(text.contains("Run this daily"), "{name} has no cleanup job");
         }
     }

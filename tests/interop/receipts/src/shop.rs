@@ -8,6 +8,9 @@
 //! - 400 or 422 to an amount below 1;
 //! - 409 to an amount above 100, after it has written the order;
 //! - otherwise 201 with `Location`, after `delay_ms`.
+//!
+//! With `pause_after_rollback_ms`, the handler of [`Example::handler_that_rolls_back`] first rolls back the
+//! receipt's transaction, logs `rolled back REFERENCE`, and pauses. Then it goes on as usual.
 
 use std::fs::{self, File};
 use std::net::SocketAddr;
@@ -67,6 +70,16 @@ impl Example {
             Self::FastApi => &["commits", "dependency", "async"],
             Self::Express => &["returns", "throws"],
             Self::Go => &["answers", "panics"],
+        }
+    }
+
+    /// The handler that rolls back if an order asks for it.
+    pub(crate) fn handler_that_rolls_back(self) -> &'static str {
+        match self {
+            Self::Django => "function",
+            Self::FastApi => "dependency",
+            Self::Express => "returns",
+            Self::Go => "answers",
         }
     }
 

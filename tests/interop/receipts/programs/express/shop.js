@@ -28,6 +28,11 @@ async function notify(url) {
 /** @param {mysql.PoolConnection} db
  * @param {Pick<express.Request, 'get' | 'body'>} request */
 async function createOrder(db, request) {
+  if (request.body.pause_after_rollback_ms) {
+    await db.rollback();
+    console.error('rolled back', request.body.reference);
+    await sleep(request.body.pause_after_rollback_ms);
+  }
   const insert = 'INSERT INTO orders (caller, reference, amount) VALUES (?, ?, ?)';
   const values = [request.get('Authorization'), request.body.reference, request.body.amount];
   const [order] = /** @type {[mysql.ResultSetHeader, unknown]} */ (await db.execute(insert, values));

@@ -49,6 +49,7 @@ class Asked(BaseModel):
     reference: str
     amount: PositiveInt
     delay_ms: int = Field(0, exclude=True)
+    pause_after_rollback_ms: int = Field(0, exclude=True)
 
 
 class Placed(BaseModel):
@@ -96,6 +97,13 @@ def commits(asked: Asked, caller: Caller, db: Annotated[Session, Depends(get_ses
 
 @router.post("/dependency/")
 def only_flushes(asked: Asked, caller: Caller, db: Annotated[Session, Depends(committing_session)]) -> Response:
+    # This ends only a savepoint, so every order must succeed in spite of it.
+    db.execute(sa.select(1))
+    db.rollback()
+    if asked.pause_after_rollback_ms and isinstance(db.bind, sa.Connection):
+        db.bind.rollback()
+        print("rolled back", asked.reference, file=sys.stderr, flush=True)
+        time.sleep(asked.pause_after_rollback_ms / 1000)
     order = Order(caller=caller, **asked.model_dump())
     db.add(order)
     db.flush()

@@ -24,6 +24,7 @@ type order struct {
 	Reference string `json:"reference"`
 	Amount    int    `json:"amount"`
 	DelayMs   int    `json:"delay_ms"`
+	PauseMs   int    `json:"pause_after_rollback_ms"`
 }
 
 func caller(r *http.Request) string { return r.Header.Get("Authorization") }
@@ -45,6 +46,11 @@ func placeOrder(fail func(http.ResponseWriter, error)) http.HandlerFunc {
 		if err := json.NewDecoder(r.Body).Decode(&asked); err != nil || asked.Amount < 1 {
 			http.Error(w, "invalid", http.StatusBadRequest)
 			return
+		}
+		if asked.PauseMs > 0 {
+			must(receiptTx(r).Exec(`ROLLBACK; BEGIN`))
+			log.Print("rolled back ", asked.Reference)
+			time.Sleep(time.Duration(asked.PauseMs) * time.Millisecond)
 		}
 		var id int64
 		insert := `INSERT INTO orders (caller, reference, amount) VALUES (?, ?, ?) RETURNING id`

@@ -2,11 +2,12 @@
 
 import json
 import os
+import sys
 import time
 from collections.abc import Callable
 
 from django import forms
-from django.db import transaction
+from django.db import connection, transaction
 from django.http import HttpRequest, HttpResponse, JsonResponse
 from django.utils.decorators import method_decorator
 from django.views import View
@@ -35,6 +36,10 @@ def create_order(request: HttpRequest) -> HttpResponse:
     form = OrderForm(json.loads(request.body))
     if not form.is_valid():
         return JsonResponse(form.errors, status=400)
+    if pause_ms := form.data.get("pause_after_rollback_ms"):
+        connection.connection.rollback()  # Django refuses transaction.rollback() here
+        print("rolled back", form.data["reference"], file=sys.stderr, flush=True)
+        time.sleep(pause_ms / 1000)
     order = Order.objects.create(caller=request.user.pk, **form.cleaned_data)
     time.sleep(form.data.get("delay_ms", 0) / 1000)
     if order.amount > STOCK:
