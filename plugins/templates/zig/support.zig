@@ -9,6 +9,8 @@ const allocator = std.heap.c_allocator;
 
 /// A text for the length of one call.
 pub fn borrowed(text: []const u8) c.plugin_string_t {
+    // The address of an empty slice may lie outside the memory, which the gateway refuses.
+    if (text.len == 0) return .{ .ptr = null, .len = 0 };
     return .{ .ptr = @constCast(text.ptr), .len = text.len };
 }
 
@@ -19,6 +21,7 @@ pub fn owned(text: []const u8) c.plugin_string_t {
 
 /// A list that the gateway's side frees.
 pub fn list(comptime List: type, items: []const Item(List)) List {
+    if (items.len == 0) return .{ .ptr = null, .len = 0 };
     const copy = allocator.dupe(Item(List), items) catch @panic("out of memory");
     return .{ .ptr = copy.ptr, .len = copy.len };
 }
@@ -28,7 +31,7 @@ fn Item(comptime List: type) type {
 }
 
 pub fn equals(text: c.plugin_string_t, other: []const u8) bool {
-    return std.mem.eql(u8, text.ptr[0..text.len], other);
+    return if (text.len == 0) other.len == 0 else std.mem.eql(u8, text.ptr[0..text.len], other);
 }
 
 /// A panic is a trap, which has no message. The gateway takes the last error in the log for it.
