@@ -95,7 +95,9 @@ func withReceipt(db *sql.DB, header string, work func(*sql.Tx) (int, []byte, err
 			return 0, nil, "", err
 		}
 		if rows, _ := result.RowsAffected(); rows != 1 {
-			return 0, nil, "", errors.New("the receipt is gone: the handler must not go on after a rollback")
+			tx.Rollback() // The work may be committed already. A stored 500 keeps it from running again.
+			_, err = db.Exec(`INSERT OR IGNORE INTO receipt (id, digest, status) VALUES (?, ?, 500)`, ids[0], digests[0])
+			return 0, nil, "", errors.Join(errors.New("the receipt is gone: the handler must not go on after a rollback"), err)
 		}
 	}
 	return status, body, header, tx.Commit()

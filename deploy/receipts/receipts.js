@@ -38,7 +38,12 @@ exports.withReceipt = async (pool, request, work) => {
       const values = [request.user?.id?.toString() ?? null, status, JSON.stringify(headers), body, id];
       const store = 'UPDATE receipt SET caller = ?, status = ?, headers = ?, body = ? WHERE id = ? AND status IS NULL';
       const { affectedRows } = /** @type {ResultSetHeader} */ ((await db.execute(store, values))[0]);
-      if (affectedRows !== 1) throw new Error('the receipt is gone: `work` must not go on after a rollback');
+      if (affectedRows === 1) continue;
+      // `work` may also have committed. A stored 500 keeps it from running again.
+      await db.rollback();
+      await db.execute("INSERT IGNORE INTO receipt (id, digest, status, body) VALUES (?, ?, 500, '')", sent[0]);
+      await db.commit();
+      throw new Error('the receipt is gone: `work` must not go on after a rollback');
     }
     await db.commit();
     return { status, body, headers: header ? { ...headers, 'Idempotency-Receipt': header } : headers };

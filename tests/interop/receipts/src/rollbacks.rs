@@ -1,6 +1,7 @@
 //! A handler rolls back the receipt's transaction and goes on, as after it has caught an error of the database.
 //!
-//! The receipt's row is then gone. The example must notice that, commit nothing, and confirm nothing.
+//! The receipt's row is then gone. The example must notice that, and commit none of the work. If the handler
+//! may have committed it, the example must also keep the request from running again.
 
 use oncegate_test_support::Request;
 use oncegate_test_support::wait::until;
@@ -9,7 +10,7 @@ use serde_json::json;
 use crate::orders::{RECEIPT, forwarded, receipt_id, request};
 use crate::shop::Shop;
 
-/// Time for a twin to commit. The result must be the same if the twin is slower.
+/// Time for a twin to commit. A slower twin may find a stored 500 instead.
 const TWIN_PAUSE_MS: u32 = 1500;
 /// The beginning of each example's error message.
 const ERROR: &str = "the receipt is gone";
@@ -20,12 +21,22 @@ pub(crate) async fn run(shop: &Shop) -> Result<String, String> {
         shop.ask(&request).await.map(|response| (response.status, response.headers.has(RECEIPT)))
     };
 
-    let alone = send(rolling_back(handler, "alone", 1)).await?;
-    let effects = shop.effects("alone");
-    let retry = send(forwarded(handler, "alice", "alone", 1)).await?;
-    let seen = (alone, effects, retry, shop.effects("alone"));
-    if seen != ((500, false), 0, (201, true), 1) {
-        return Err(format!("a rollback, its effects, a retry, and all effects: {seen:?}"));
+    let may_commit = shop.example.lets_handlers_commit();
+    // The status of the retry, and the effects before and after it.
+    let cases: &[_] = match may_commit {
+        true => &[("alone", false, (500, 0, 0)), ("commits", true, (500, 1, 1))],
+        false => &[("alone", false, (201, 0, 1))],
+    };
+    for &(reference, commits, (status, before, after)) in cases {
+        let first = send(rolling_back(handler, reference, 1, commits)).await?;
+        let effects = shop.effects(reference);
+        let retry = send(forwarded(handler, "alice", reference, 1)).await?;
+        let seen = (first, effects, retry, shop.effects(reference));
+        if seen != ((500, false), before, (status, true), after) {
+            return Err(format!(
+                "{reference}: a rollback, its effects, a retry, and all effects: {seen:?}"
+            ));
+        }
     }
 
     // The rollback lets a twin in. Its row must not be mistaken for the one that is gone.
@@ -34,23 +45,27 @@ pub(crate) async fn run(shop: &Shop) -> Result<String, String> {
             .await;
         send(forwarded(handler, "alice", "twin", 1)).await
     };
-    let (first, twin) = tokio::join!(send(rolling_back(handler, "twin", TWIN_PAUSE_MS)), twin);
+    let (first, twin) =
+        tokio::join!(send(rolling_back(handler, "twin", TWIN_PAUSE_MS, false)), twin);
     let seen = (first?, twin?, shop.effects("twin"));
-    if seen != ((500, false), (201, true), 1) {
+    let is_closed = may_commit && seen == ((500, false), (500, true), 0);
+    if seen != ((500, false), (201, true), 1) && !is_closed {
         return Err(format!("a rollback, its twin, and their effects: {seen:?}"));
     }
 
     match shop.times_logged(ERROR) {
         0 => Err(format!("the log does not say `{ERROR}`")),
         _ => {
-            Ok("a handler that rolls back and goes on: 500 and no effect, also beside a twin"
+            Ok("a handler that rolls back and goes on: 500, and nothing runs twice, also beside a twin"
                 .into())
         }
     }
 }
 
-fn rolling_back(handler: &str, reference: &str, pause_ms: u32) -> Request {
+fn rolling_back(handler: &str, reference: &str, pause_ms: u32, commits: bool) -> Request {
     let id = receipt_id(reference);
-    let order = json!({ "reference": reference, "amount": 1, "pause_after_rollback_ms": pause_ms });
+    let order = json!({
+        "reference": reference, "amount": 1, "pause_after_rollback_ms": pause_ms, "commits": commits,
+    });
     request(handler, "alice", reference, &order).header(RECEIPT, format!("{id}.{id}"))
 }

@@ -10,7 +10,8 @@
 //! - otherwise 201 with `Location`, after `delay_ms`.
 //!
 //! With `pause_after_rollback_ms`, the handler of [`Example::handler_that_rolls_back`] first rolls back the
-//! receipt's transaction, logs `rolled back REFERENCE`, and pauses. Then it goes on as usual.
+//! receipt's transaction, logs `rolled back REFERENCE`, and pauses. Then it goes on as usual. If
+//! [it can](Example::lets_handlers_commit), `commits` makes it commit its order too.
 
 use std::fs::{self, File};
 use std::net::SocketAddr;
@@ -81,6 +82,11 @@ impl Example {
             Self::Express => "returns",
             Self::Go => "answers",
         }
+    }
+
+    /// Django refuses a view's commit, and with FastAPI it ends only a savepoint.
+    pub(crate) fn lets_handlers_commit(self) -> bool {
+        matches!(self, Self::Express | Self::Go)
     }
 
     /// The store of its gateways.

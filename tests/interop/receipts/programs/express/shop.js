@@ -36,6 +36,7 @@ async function createOrder(db, request) {
   const insert = 'INSERT INTO orders (caller, reference, amount) VALUES (?, ?, ?)';
   const values = [request.get('Authorization'), request.body.reference, request.body.amount];
   const [order] = /** @type {[mysql.ResultSetHeader, unknown]} */ (await db.execute(insert, values));
+  if (request.body.commits) await db.commit();
   await sleep(request.body.delay_ms ?? 0);
   const headers = { Location: `/orders/${order.insertId}` };
   return { status: 201, body: JSON.stringify({ order: order.insertId }), headers };

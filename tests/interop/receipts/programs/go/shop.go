@@ -25,6 +25,7 @@ type order struct {
 	Amount    int    `json:"amount"`
 	DelayMs   int    `json:"delay_ms"`
 	PauseMs   int    `json:"pause_after_rollback_ms"`
+	Commits   bool   `json:"commits"`
 }
 
 func caller(r *http.Request) string { return r.Header.Get("Authorization") }
@@ -48,7 +49,10 @@ func placeOrder(fail func(http.ResponseWriter, error)) http.HandlerFunc {
 			return
 		}
 		if asked.PauseMs > 0 {
-			must(receiptTx(r).Exec(`ROLLBACK; BEGIN`))
+			must(receiptTx(r).Exec(`ROLLBACK`))
+			if !asked.Commits { // otherwise SQLite commits each statement by itself
+				must(receiptTx(r).Exec(`BEGIN`))
+			}
 			log.Print("rolled back ", asked.Reference)
 			time.Sleep(time.Duration(asked.PauseMs) * time.Millisecond)
 		}
