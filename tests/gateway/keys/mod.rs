@@ -14,6 +14,7 @@ mod graphql;
 mod graphql_inline;
 mod media_type;
 mod only_forms;
+mod pinned_epochs;
 mod tenants;
 mod unusual_bodies;
 
