@@ -6,13 +6,14 @@ pub use crate::authenticator::{
     AuthMethod, Authenticator, ForwardAuth, Jwt, JwtKeys, PrincipalSource,
 };
 pub use crate::comparison::BodyComparison;
-pub use crate::content_key::derives_from_content;
 pub use crate::coverage::{Coverage, GuardedWrites, Handling, RouteOutline, parse_match};
 pub use crate::guard::{Guard, record_lifetime};
 pub use crate::key_rule::{FingerprintRule, KeyRule, OldKeys, Overlap, ScopeSource};
 pub use crate::loader::{LoadedConfig, load, load_policy_set};
-pub use crate::optional_scope::OptionalScope;
 pub use crate::plugin::{Component, PluginSpec};
+pub use crate::plugin_properties::{
+    KeyKind, OptionalScope, PluginProperties, Redelivery, TestRequest,
+};
 pub use crate::policy_set::{MatchedRoute, PolicySet, ResolvedPath, Route};
 pub use crate::process_settings::Settings;
 pub use crate::profile::{ProfileFields, ProfileText, Profiled};
@@ -27,7 +28,6 @@ pub use crate::store_url::{PostgresAddress, StoreAddress, is_embedded_store, is_
 pub use crate::tenant::{TenantField, USUAL_TENANT_CLAIMS};
 pub use crate::upstream_settings::Upstream;
 pub use crate::url::split_url;
-pub use crate::validate::webhooks::reads_webhook_ids;
 
 /// A warning for each environment variable that looks like a setting, and is ignored.
 pub fn ignored_variables(policy: &PolicySet) -> impl Iterator<Item = String> {

@@ -16,7 +16,7 @@ use oncegate_config::table::Keys;
 use crate::document::{FileDocument, SECTIONS};
 use crate::edition::{self, Editions};
 use crate::matcher::Matcher;
-use crate::policy_set::{PolicySet, Route, by_operation, files_of};
+use crate::policy_set::{PolicySet, Route, by_operation, files_of, properties_by_name};
 use crate::process_settings::Settings;
 use crate::resolve::Router;
 use crate::validate::{self, Definitions, settings};
@@ -174,6 +174,7 @@ fn policy_set(
     Ok(PolicySet {
         upstreams,
         auths,
+        properties: properties_by_name(&plugins),
         plugins,
         routes,
         warnings,

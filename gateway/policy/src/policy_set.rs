@@ -20,6 +20,7 @@ use crate::matcher::RouteMatch;
 use crate::method::SAFE_METHODS;
 use crate::path::AmbiguousPaths;
 use crate::plugin::{Component, PluginSpec};
+use crate::plugin_properties::PluginProperties;
 use crate::problem_form::ProblemForm;
 use crate::resolve::{Found, PathRefusal, Resolved, Routed, Router, Routing};
 use crate::tenant::TenantField;
@@ -46,6 +47,8 @@ pub struct PolicySet {
     pub files: Vec<PathBuf>,
     /// Those of the warnings that name a misspelled environment variable.
     pub(crate) ignored_variables: Vec<Warning>,
+    /// By the names of `plugins`.
+    pub(crate) properties: BTreeMap<String, PluginProperties>,
     pub(crate) router: Arc<Router>,
     /// No two guarded routes share an operation. An unguarded one may have that of a guarded one.
     pub(crate) guarded: HashMap<Operation, Arc<Route>>,
@@ -81,6 +84,12 @@ impl PolicySet {
     pub fn guard_of(&self, operation: &Operation) -> Option<&Guard> {
         self.guarded.get(operation)?.guard.as_ref()
     }
+
+    /// The properties of the plugin that has this name in the policy.
+    pub fn properties_of(&self, plugin: &str) -> &PluginProperties {
+        static UNKNOWN: PluginProperties = PluginProperties::UNKNOWN;
+        self.properties.get(plugin).unwrap_or(&UNKNOWN)
+    }
 }
 
 /// A route with the path parameters of a request.
@@ -100,6 +109,13 @@ pub(crate) fn by_operation(routes: &[Arc<Route>]) -> HashMap<Operation, Arc<Rout
         }
     }
     all
+}
+
+/// The index of [`PolicySet::properties_of`].
+pub(crate) fn properties_by_name(
+    plugins: &BTreeMap<String, PluginSpec>,
+) -> BTreeMap<String, PluginProperties> {
+    plugins.iter().map(|(name, plugin)| (name.clone(), PluginProperties::of(plugin))).collect()
 }
 
 /// The files that plugins and authenticators are loaded from.

@@ -37,7 +37,7 @@ mod settle;
 pub(crate) mod store;
 mod upstream;
 mod verify;
-pub(crate) mod webhooks;
+mod webhooks;
 
 use cross_route::CheckedRoute;
 use references::{Defined, References};

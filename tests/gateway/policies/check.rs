@@ -169,6 +169,27 @@ fn check_and_explain_show_the_level_of_each_guarded_route() {
 }
 
 #[test]
+fn check_says_which_kind_of_key_a_route_with_receipts_has() {
+    let directory = tempfile::tempdir().expect("a directory");
+    for (component, config, retention, is_id) in [
+        ("json-fields", "fields = ['/order']", "1m", true),
+        ("fingerprint", "parts = ['body']", "48h", false),
+    ] {
+        let policy = format!(
+            "upstream.u.endpoints = ['http://127.0.0.1:9']\n\
+             plugin.order = {{ component = 'builtin:{component}', config.{config} }}\n\
+             [[route]]\noperation = 'pay'\nmatch.path = '/pay'\nupstream = 'u'\nkey = ['order']\n\
+             scope = 'shared'\nreceipts = true\nretention = '{retention}'\n"
+        );
+        std::fs::write(directory.path().join("oncegate.toml"), policy).expect("written");
+        let out = super::init::oncegate_in(directory.path(), "check").out;
+        assert_eq!(out.contains("key: for `pay`, a key from `order` is an id"), is_id, "{out}");
+        assert_eq!(out.contains("key: for `pay`, a key that `order` makes from"), !is_id, "{out}");
+        assert_eq!(out.contains("that holds only if"), !is_id, "{out}");
+    }
+}
+
+#[test]
 fn check_exits_with_2_and_every_error() {
     let wrong = repository().join("gateway/policy/tests/invalid/unknown-keys.toml");
     let output = oncegate(&["check", "--config", &wrong.display().to_string()]);

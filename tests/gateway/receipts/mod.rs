@@ -1,6 +1,7 @@
 //! `receipts = true`: an upstream that keeps receipts has no unknown outcomes.
 
 mod content_keys;
+mod id_keys;
 mod other_features;
 mod resends;
 mod trust;

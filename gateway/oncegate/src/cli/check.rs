@@ -65,6 +65,9 @@ pub(super) async fn run(check: Check) -> Result<(), Failure> {
     for line in promise::summary(policy) {
         writeln!(out, "promise: {line}")?;
     }
+    for line in promise::key_kinds(policy) {
+        writeln!(out, "key: {line}")?;
+    }
     // Not warnings: these settings are chosen on purpose, and scripts may fail on a warning.
     for route in &policy.routes {
         for exception in promise::exceptions(policy, route) {

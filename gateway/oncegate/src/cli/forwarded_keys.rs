@@ -4,28 +4,19 @@
 //! then gives one caller another's answer. Other applications rely on getting the key, so the default stays.
 
 use oncegate_policy::Mode;
-use oncegate_policy::internal::{Component, PluginSpec, PolicySet};
-use serde_json::Value;
+use oncegate_policy::internal::PolicySet;
+
+use super::promise::has_content_keys;
 
 /// One for each such route that does not set `forward_as`.
 pub(super) fn warnings(policy: &PolicySet) -> impl Iterator<Item = String> {
     policy.routes.iter().filter_map(|route| {
         let guard = route.guard.as_ref()?;
-        let mut plugins = guard.plugins.iter().filter_map(|name| policy.plugins.get(name));
-        (guard.mode == Mode::Enforce && !guard.forward_always && plugins.any(hashes_content)).then(|| {
+        (guard.mode == Mode::Enforce && !guard.forward_always && has_content_keys(policy, route)).then(|| {
             format!(
                 "route `{}` sends its derived key as Idempotency-Key, in place of the client's. Equal requests of all callers have the same one. If your application reads that header, it drops deliberate repeats, and one caller can get another's answer. Add forward_as = \"Oncegate-Key\" to the route, or forward_as = \"Idempotency-Key\" if your application needs the derived key there",
                 route.operation
             )
         })
     })
-}
-
-/// `json-fields` and `composite` do not count: their key is made of values that name one operation.
-fn hashes_content(plugin: &PluginSpec) -> bool {
-    let Component::Builtin(name) = &plugin.component else { return false };
-    let config: Value = serde_json::from_str(&plugin.config_json).unwrap_or_default();
-    let tables = ["tools", "methods"].into_iter().filter_map(|table| config[table].as_object());
-    let mut calls = tables.flat_map(|table| table.values());
-    ["fingerprint", "graphql"].contains(&name.as_str()) || calls.any(|call| call["derive"] == true)
 }

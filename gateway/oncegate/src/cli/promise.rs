@@ -1,6 +1,6 @@
 //! The two levels of the promise, as `check` and `explain` print them.
 
-use oncegate_policy::internal::{PolicySet, Route, derives_from_content};
+use oncegate_policy::internal::{KeyKind, PolicySet, Route};
 use oncegate_policy::{Exception, Mode, Segment};
 
 const AT_MOST_ONCE: &str = "at most once";
@@ -30,6 +30,25 @@ pub(super) fn summary(policy: &PolicySet) -> Vec<String> {
         (with(AT_MOST_ONCE).count(), if named.is_empty() { "every" } else { "every other" });
     if others > 0 {
         lines.push(format!("{AT_MOST_ONCE}: {which} route that enforces keys ({others})"));
+    }
+    lines
+}
+
+/// The kind of key of each plugin of each route with receipts. On other routes, every key ends with its record.
+pub(super) fn key_kinds(policy: &PolicySet) -> Vec<String> {
+    let mut lines = Vec::new();
+    for route in policy.routes.iter().filter(|route| level(route) == Some(EXACTLY_ONCE)) {
+        for plugin in route.guard.iter().flat_map(|guard| &guard.plugins) {
+            let kind = match policy.properties_of(plugin).derived_keys {
+                KeyKind::Id => format!(
+                    "a key from `{plugin}` is an id: it stays used while its receipt exists, also after the retention"
+                ),
+                KeyKind::Content => format!(
+                    "a key that `{plugin}` makes from the request's content is new after the retention, although its receipt exists"
+                ),
+            };
+            lines.push(format!("for `{}`, {kind}", route.operation));
+        }
     }
     lines
 }
@@ -77,8 +96,7 @@ pub(super) fn exceptions(policy: &PolicySet, route: &Route) -> Vec<Exception> {
     all
 }
 
-fn has_content_keys(policy: &PolicySet, route: &Route) -> bool {
-    route.guard.as_ref().is_some_and(|guard| {
-        guard.plugins.iter().any(|plugin| derives_from_content(policy, plugin, guard.retention))
-    })
+pub(super) fn has_content_keys(policy: &PolicySet, route: &Route) -> bool {
+    let mut plugins = route.guard.iter().flat_map(|guard| &guard.plugins);
+    plugins.any(|plugin| policy.properties_of(plugin).derived_keys == KeyKind::Content)
 }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use crate::plugin::{self as own, FormerVersion, PluginSpec as OwnPluginSpec, is_address};
-use crate::validate::webhooks;
+use crate::plugin_properties::PluginProperties;
 use crate::verify::Verify;
 
 /// A plugin to compile and configure.
@@ -46,7 +46,7 @@ common_fields! {
 
 /// Whether this plugin uses a webhook's message id as the key.
 pub fn reads_webhook_ids(plugin: &PluginSpec) -> bool {
-    webhooks::reads_webhook_ids(&plugin.to_own())
+    PluginProperties::of(&plugin.to_own()).redelivery.is_some()
 }
 
 impl PluginSpec {

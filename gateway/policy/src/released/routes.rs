@@ -178,8 +178,9 @@ impl From<&PolicySet> for own::PolicySet {
         };
         let routes = policy.routes.iter().map(convert).collect();
         let plugins = map_values(&policy.plugins, PluginSpec::to_own);
+        let properties = own::properties_by_name(&plugins);
         policy_set!(policy => Self {
-            upstreams, auths, plugins, routes, ..Self::clone(&policy.loaded)
+            upstreams, auths, plugins, properties, routes, ..Self::clone(&policy.loaded)
         })
     }
 }

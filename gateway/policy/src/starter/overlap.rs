@@ -15,8 +15,7 @@ use super::edit;
 use crate::guard::{Guard, record_lifetime};
 use crate::key_rule::Overlap;
 use crate::loader::generated_policy_set;
-use crate::optional_scope::OptionalScope;
-use crate::plugin::{Component, FormerComponent, PluginSpec};
+use crate::plugin::{FormerComponent, PluginSpec};
 use crate::policy_set::{PolicySet, Route};
 
 /// How long the replaced policy may go on serving.
@@ -198,7 +197,7 @@ impl Change<'_> {
                 matches!(former.component, FormerComponent::Builtin(_))
                     && former.config_json.as_ref() == Some(&old.config_json)
             });
-            let is_extended = OptionalScope::of(new)
+            let is_extended = (self.new.properties_of(&new.name).optional_scope.as_ref())
                 .is_some_and(|scope| scope.earlier_configs.contains(&old.config_json));
             old.component == new.component
                 && (old.config_json == new.config_json || is_declared || is_extended)
@@ -230,10 +229,7 @@ impl Change<'_> {
 
 /// Whether each of these plugins takes a key from a header, and reads no parameter of the path.
 fn read_headers_alone(policy: &PolicySet, names: &[String]) -> bool {
-    names.iter().filter_map(|name| policy.plugins.get(name)).all(|plugin| {
-        matches!(&plugin.component, Component::Builtin(name) if name == "header-key")
-            && !plugin.config_json.contains("path-param:")
-    })
+    names.iter().all(|name| policy.properties_of(name).reads_headers_alone)
 }
 
 fn is_route_of(route: &Table, operation: &str) -> bool {

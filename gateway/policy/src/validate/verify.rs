@@ -2,13 +2,13 @@
 
 use oncegate_config::error::Place;
 use oncegate_config::reader::{At, Field, Report};
-use serde_json::Value;
 
 use super::references::References;
 use crate::document::plugin::VerifyDocument;
 use crate::guard::{Guard, Mode};
 use crate::key_rule::Overlap;
 use crate::plugin::Component;
+use crate::plugin_properties::PluginProperties;
 use crate::verify::{SignatureScheme, Verify};
 
 /// The current secret, and another one during a rotation. Each costs one pass over the body.
@@ -21,13 +21,11 @@ pub(super) fn check(
     report: &Report,
 ) -> Option<Verify> {
     let At { value: VerifyDocument { secrets, tolerance, url }, place } = document;
-    if !matches!(component, Component::Builtin(name) if name == "webhook-id") {
+    let Some(style) = PluginProperties::of_component(component, config_json).signature_style else {
         report.problem(&place, "is for `builtin:webhook-id` only");
         return None;
-    }
-    let config: Value = serde_json::from_str(config_json).unwrap_or_default();
-    let style = config.get("style").and_then(Value::as_str).unwrap_or_default();
-    let scheme = scheme(style, url, &place, report)?;
+    };
+    let scheme = scheme(&style, url, &place, report)?;
     let has_timestamp = matches!(
         scheme,
         SignatureScheme::Standard | SignatureScheme::Stripe | SignatureScheme::Slack

@@ -5,7 +5,7 @@ mod tenants;
 use std::time::Duration;
 
 use oncegate_core::{Identity, Record};
-use oncegate_policy::internal::{Component, Route};
+use oncegate_policy::internal::Route;
 use oncegate_store::{Listing, ScanFilter};
 
 use super::rejection::{Rejection, failed};
@@ -83,10 +83,8 @@ async fn record(
 }
 
 fn has_endpoint_in_scope(generation: &Generation, route: &Route) -> bool {
-    let names = route.guard.iter().flat_map(|guard| &guard.plugins);
-    let mut plugins = names.filter_map(|name| generation.policy.plugins.get(name));
-    plugins
-        .any(|plugin| matches!(&plugin.component, Component::Builtin(name) if name == "webhook-id"))
+    let mut plugins = route.guard.iter().flat_map(|guard| &guard.plugins);
+    plugins.any(|name| generation.policy.properties_of(name).has_endpoint_in_scope)
 }
 
 /// Scans the store for a delivery of this event to any endpoint. The owner token identifies the event.

@@ -1,7 +1,7 @@
 //! A generation: one validated set of policies and plugins. A request keeps its generation until it
 //! ends, also across a reload.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -11,8 +11,7 @@ use oncegate_config::bounded::COMPONENT_BYTES_MAX;
 use oncegate_http::internal::check;
 use oncegate_plugin_host::{Host, LoadError, Plugin, PluginSource, Wasi};
 use oncegate_policy::internal::{
-    Component, Coverage, Guard, LoadedConfig, OptionalScope, PluginSpec, PolicySet, Route,
-    reads_webhook_ids,
+    Component, Coverage, Guard, LoadedConfig, PluginSpec, PolicySet, Route,
 };
 use oncegate_policy::settings::{FormerFingerprintSecret, Secrets};
 use oncegate_policy::{Problem, Problems, Recording};
@@ -47,10 +46,6 @@ pub struct Generation {
     pub(crate) downloads: Downloads,
     /// The earlier versions of the plugins that have changed since.
     frozen_plugins: HashMap<String, FrozenPlugins>,
-    /// The plugins that use a webhook's id as the key.
-    webhook_plugins: HashSet<String>,
-    /// By plugin name.
-    optional_scopes: BTreeMap<String, OptionalScope>,
     /// By plugin name.
     verifiers: HashMap<String, Arc<Verifier>>,
     /// `NAME MARK, …` of the secrets that plugins may use.
@@ -133,11 +128,6 @@ impl Generation {
             .iter()
             .map(|(name, secret)| format!("{name} {}", secret_mark(secret)))
             .collect();
-        let webhooks = loaded.policy.plugins.values().filter(|spec| reads_webhook_ids(spec));
-        let webhook_plugins = webhooks.map(|spec| spec.name.clone()).collect();
-        let optional_scopes = (loaded.policy.plugins.values())
-            .filter_map(|spec| Some((spec.name.clone(), OptionalScope::of(spec)?)))
-            .collect();
         let own = own_mark(fingerprint_secret.as_deref());
         let marks_before_verify = marks_before_verify(&loaded.policy, &own, &marks);
         Ok(Self {
@@ -154,8 +144,6 @@ impl Generation {
             plugins,
             downloads,
             frozen_plugins,
-            webhook_plugins,
-            optional_scopes,
             plugin_secret_marks: marks.join(", "),
             secrets: loaded.settings.secrets,
             recording: loaded.settings.recording,
@@ -232,14 +220,6 @@ impl Generation {
 
     pub(crate) fn plugin_of_0_3(&self, name: &str) -> Option<&Arc<Plugin>> {
         self.frozen_plugins.get(name)?.of_0_3.as_ref()
-    }
-
-    pub(crate) fn reads_webhook_ids(&self, name: &str) -> bool {
-        self.webhook_plugins.contains(name)
-    }
-
-    pub(crate) fn optional_scope(&self, plugin: &str) -> Option<&OptionalScope> {
-        self.optional_scopes.get(plugin)
     }
 
     /// All plugins, by name.

@@ -8,10 +8,9 @@ use std::path::Path;
 use oncegate_config::terminal::print_stderr;
 use oncegate_policy::Mode;
 use oncegate_policy::internal::{
-    AuthMethod, Component, FirstPolicy, Guard, PolicySet, Route, needs_caller,
+    AuthMethod, FirstPolicy, Guard, PolicySet, Route, TestRequest, needs_caller,
 };
 use oncegate_policy::starter::Starter;
-use serde_json::Value;
 
 use crate::cli::promise;
 
@@ -125,25 +124,21 @@ pub(super) fn print(
 /// A `curl` command that this route guards and that has no effect, if there is such a request.
 fn test_request(policy: &PolicySet, route: &Route, address: SocketAddr) -> Option<String> {
     let guard = route.guard.as_ref().filter(|guard| guard.mode != Mode::Shadow)?;
-    let plugin = policy.plugins.get(guard.plugins.first()?)?;
-    let Component::Builtin(component) = &plugin.component else { return None };
+    let request = policy.properties_of(guard.plugins.first()?).test_request.as_ref()?;
     let pattern = route.matcher.path.as_str();
     let unserved = pattern.strip_suffix("{*rest}").map(|prefix| format!("{prefix}{TEST_SEGMENT}"));
     let mut headers = caller_headers(policy, guard);
-    let (path, body) = match component.as_str() {
-        "header-key" => {
-            let config: Value = serde_json::from_str(&plugin.config_json).ok()?;
-            let name = config["header"].as_str().unwrap_or("Idempotency-Key");
+    let (path, body) = match request {
+        TestRequest::KeyHeader(name) => {
             headers.push(format!("{name}: test-1"));
             headers.push("Content-Type: application/json".to_owned());
             (unserved?, "{}")
         }
-        "fingerprint" if guard.only_forms => (unserved?, "test=1"),
-        "graphql" => {
+        TestRequest::Form => (unserved.filter(|_| guard.only_forms)?, "test=1"),
+        TestRequest::Mutation => {
             headers.push("Content-Type: application/json".to_owned());
             (pattern.to_owned(), r#"{"query": "mutation Test { __typename }"}"#)
         }
-        _ => return None,
     };
     let is_taken =
         policy.route(&address.to_string(), "POST", &path)?.route.operation == route.operation;

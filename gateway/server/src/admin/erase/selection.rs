@@ -4,9 +4,7 @@ use std::collections::{BTreeSet, HashSet};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use oncegate_core::{Identity, OwnerToken, Record, State};
-use oncegate_policy::internal::{
-    Component, KeyRule, Overlap, PluginSpec, PolicySet, Route, ScopeSource,
-};
+use oncegate_policy::internal::{KeyRule, Overlap, PolicySet, Route, ScopeSource};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -222,15 +220,7 @@ fn former_rule(route: &Route) -> Option<KeyRule<'_>> {
 
 /// Whether one of these plugins may add parts of the request to the scope.
 fn may_narrow(policy: &PolicySet, plugins: &[String]) -> bool {
-    const NARROWING: [&str; 2] = ["jwt-subject", "webhook-id"];
-    let narrows = |spec: &PluginSpec| match &spec.component {
-        Component::Builtin(name) => {
-            // `scope` or `optional_scope`.
-            NARROWING.contains(&name.as_str()) || spec.config_json.contains("scope\":")
-        }
-        Component::File(_) | Component::Download(_) => true,
-    };
-    plugins.iter().filter_map(|name| policy.plugins.get(name)).any(narrows)
+    plugins.iter().any(|name| policy.properties_of(name).may_narrow_scope)
 }
 
 /// Also returns the operations in which the same caller has another digest.

@@ -63,10 +63,7 @@ impl Resends {
                     return Ok(self.unconfirmed(keyed, permit, sent).await);
                 }
             }
-            // The key had no record. That shows the end of its retention only in a store that is old enough.
-            let history = &keyed.buffered.context.gateway.fleet.history;
-            let age = permit.renewing(pin!(history.store_age())).await;
-            if age.or(Err(Problem::Unconfirmed))? >= keyed.plan.primary.retention {
+            if permit.renewing(pin!(is_deliberate_repeat(keyed))).await? {
                 self.is_repeat = true;
                 attach_only_serials(keyed, serials);
                 return Ok(None);
@@ -139,6 +136,17 @@ impl Resends {
         gateway.drain_began.run_until_cancelled(tokio::time::sleep(pause)).await.is_some()
             && gateway.fleet.receipts.share().await.is_ok()
     }
+}
+
+/// Whether a request must run although the upstream has its key's receipt from another execution.
+async fn is_deliberate_repeat(keyed: &Keyed) -> Result<bool, Problem> {
+    // An id has a serial only if it took over a record of 0.5.0, which mistook some ids for content.
+    if !keyed.plan.receipts.as_ref().is_some_and(|receipts| receipts.is_by_content) {
+        return Ok(false);
+    }
+    // The key had no record. That shows the end of its retention only in a store that is old enough.
+    let age = keyed.buffered.context.gateway.fleet.history.store_age().await;
+    Ok(age.or(Err(Problem::Unconfirmed))? >= keyed.plan.primary.retention)
 }
 
 /// The doubt that another attempt may end, if there is one. Continues with an answer, whose meaning decides.

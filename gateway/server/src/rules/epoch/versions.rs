@@ -3,7 +3,7 @@
 
 use oncegate_core::hex;
 use oncegate_policy::FormerComponent;
-use oncegate_policy::internal::{Component, PluginSpec};
+use oncegate_policy::internal::{Component, PluginProperties, PluginSpec};
 use sha2::{Digest, Sha256};
 
 use crate::rules::generation::Generation;
@@ -32,14 +32,14 @@ struct Version {
     lasting: String,
     is_file: bool,
     /// Whether it reads only headers, and no path parameter.
-    is_header_key: bool,
+    reads_headers_alone: bool,
 }
 
 impl Version {
     fn builtin(name: &str, config: &str) -> Self {
-        let is_header_key = name == "header-key" && !config.contains("path-param:");
+        let reads_headers_alone = PluginProperties::of_builtin(name, config).reads_headers_alone;
         let version = format!(" v{BUILTIN_VERSION}");
-        Self { is_header_key, ..Self::new(&format!("builtin:{name}"), &version, config) }
+        Self { reads_headers_alone, ..Self::new(&format!("builtin:{name}"), &version, config) }
     }
 
     fn file(digest: &str, config: &str) -> Self {
@@ -55,7 +55,7 @@ impl Version {
             same: format!("{component}{version}, config {config}"),
             lasting: format!("{component}, config {config}"),
             is_file: false,
-            is_header_key: false,
+            reads_headers_alone: false,
         }
     }
 }
@@ -63,17 +63,17 @@ impl Version {
 pub(super) fn versions(generation: &Generation, names: &[String]) -> Vec<Versions> {
     let versions = names.iter().filter_map(|name| {
         let spec = generation.policy.plugins.get(name)?;
-        let now = match &spec.component {
-            Component::Builtin(builtin) => Version::builtin(builtin, &spec.config_json),
+        let with_config = |config: &String| match &spec.component {
+            Component::Builtin(builtin) => Version::builtin(builtin, config),
             Component::File(_) | Component::Download(_) => {
                 let digest = generation.plugin(name).map_or("", |plugin| plugin.digest_hex());
-                Version::file(digest, &spec.config_json)
+                Version::file(digest, config)
             }
         };
-        let configs =
-            generation.optional_scope(name).into_iter().flat_map(|it| &it.earlier_configs);
+        let now = with_config(&spec.config_json);
+        let optional_scope = generation.policy.properties_of(name).optional_scope.iter();
         let without_optional_scope =
-            configs.map(|config| Version::builtin("header-key", config)).collect();
+            optional_scope.flat_map(|it| &it.earlier_configs).map(with_config).collect();
         Some(Versions { name: name.clone(), now, before: before(spec), without_optional_scope })
     });
     versions.collect()
@@ -139,7 +139,7 @@ impl<'a> VersionSet<'a> {
     /// The lists that become this one if `builtin:header-key` is added at their end. The first key counts,
     /// so that changes no request's key.
     pub(super) fn without_last_header_keys(&self) -> Vec<Self> {
-        let ends = (1..self.0.len()).rev().take_while(|end| self.0[*end].is_header_key);
+        let ends = (1..self.0.len()).rev().take_while(|end| self.0[*end].reads_headers_alone);
         ends.map(|end| Self(self.0[..end].to_vec())).collect()
     }
 
@@ -164,11 +164,11 @@ impl<'a> VersionSet<'a> {
 
     /// Whether a plugin that is followed by another one may derive a key.
     pub(super) fn may_derive_before_last(&self) -> bool {
-        self.0.iter().rev().skip(1).any(|version| !version.is_header_key)
+        self.0.iter().rev().skip(1).any(|version| !version.reads_headers_alone)
     }
 
     /// If so, the path parameters are not part of the epoch.
     pub(super) fn reads_headers_alone(&self) -> bool {
-        self.0.iter().all(|version| version.is_header_key)
+        self.0.iter().all(|version| version.reads_headers_alone)
     }
 }

@@ -8,7 +8,7 @@ use oncegate_core::internal::frame::frame_identity;
 use oncegate_core::{Framer, Identity, Key, Operation};
 use oncegate_plugin_host::internal::Entries;
 use oncegate_plugin_host::{self as plugin_host, KeySource, Tracking};
-use oncegate_policy::internal::{Component, Guard, KeyRule, PolicySet};
+use oncegate_policy::internal::{Guard, KeyRule, PolicySet};
 use sha2::{Digest, Sha256};
 
 use super::compat::Compat;
@@ -161,14 +161,7 @@ fn has_derived_form(key: &Key) -> bool {
 /// Whether one of these plugins can derive a key. If none can, a sent key cannot collide with a
 /// derived one, whatever its format.
 fn may_derive(policy: &PolicySet, plugins: &[String]) -> bool {
-    const ONLY_SENT: [&str; 2] = ["header-key", "jwt-subject"];
-    let only_sent = |name: &String| {
-        policy.plugins.get(name).is_some_and(|spec| match &spec.component {
-            Component::Builtin(builtin) => ONLY_SENT.contains(&builtin.as_str()),
-            Component::File(_) | Component::Download(_) => false,
-        })
-    };
-    !plugins.iter().all(only_sent)
+    plugins.iter().any(|name| policy.properties_of(name).may_derive)
 }
 
 #[cfg(test)]

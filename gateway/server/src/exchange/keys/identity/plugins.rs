@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use oncegate_plugin_host::{self as plugin_host, Decision, DeriveError};
-use oncegate_policy::internal::{Component, Guard};
+use oncegate_policy::internal::Guard;
 use oncegate_policy::{MissingKey, OnPluginError};
 
 use super::compat::Compat;
@@ -52,7 +52,7 @@ pub(crate) async fn run_plugins(
     let mut body_error = None;
     for (position, name) in plugins.iter().enumerate() {
         // Its key would not count, and a large upload would be buffered or refused for it.
-        if is_no_form && only_derives(generation, name) {
+        if is_no_form && generation.policy.properties_of(name).is_skipped_without_form {
             continue;
         }
         let Some(plugin) = generation.plugin(name) else {
@@ -135,11 +135,6 @@ pub(crate) async fn run_plugins_and_record(
         }
     };
     run_plugins(&context.generation, context.guard(), plugins, view, Compat::Current, observe).await
-}
-
-fn only_derives(generation: &Generation, plugin: &str) -> bool {
-    let component = generation.policy.plugins.get(plugin).map(|spec| &spec.component);
-    matches!(component, Some(Component::Builtin(name)) if name == "fingerprint")
 }
 
 /// A key may be missing because the body that holds it cannot be parsed. The client is told so.

@@ -347,7 +347,7 @@ fn replaces_unsettled(context: &Context, rule: KeyRule<'_>, output: &PluginOutpu
 }
 
 fn is_webhook(context: &Context, rule: KeyRule<'_>, output: &PluginOutput) -> bool {
-    context.generation.reads_webhook_ids(&rule.plugins[output.plugin])
+    context.generation.policy.properties_of(&rule.plugins[output.plugin]).redelivery.is_some()
 }
 
 /// Lets the gateway recognise the retry of a request that has a key, and gets no record.

@@ -13,7 +13,7 @@ use crate::exchange::request::context::Context;
 
 /// Whether the plugin that has found the key has the setting.
 pub(super) fn is_set(context: &Context, plugins: &[String], output: &PluginOutput) -> bool {
-    context.generation.optional_scope(&plugins[output.plugin]).is_some()
+    context.generation.policy.properties_of(&plugins[output.plugin]).optional_scope.is_some()
 }
 
 /// The output that gives the common identity, if the request has an optional part.
@@ -22,7 +22,8 @@ pub(super) fn common_output(
     plugins: &[String],
     own: &PluginOutput,
 ) -> Option<PluginOutput> {
-    let required = context.generation.optional_scope(&plugins[own.plugin])?.required_parts;
+    let properties = context.generation.policy.properties_of(&plugins[own.plugin]);
+    let required = properties.optional_scope.as_ref()?.required_parts;
     let optional = own.tracking.scope.len().checked_sub(required).filter(|count| *count > 0)?;
     let mut output = own.clone();
     output.tracking.scope.drain(..optional);

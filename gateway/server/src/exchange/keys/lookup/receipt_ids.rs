@@ -6,13 +6,14 @@
 use std::time::SystemTime;
 
 use oncegate_core::Identity;
-use oncegate_policy::internal::{KeyRule, derives_from_content};
+use oncegate_plugin_host::{KeySource, Part};
+use oncegate_policy::internal::{KeyKind, KeyRule};
 
 use super::plan::{Plan, PlannedRecord, Receipt, Receipts};
 use super::rule_output::{RuleOutput, Source};
 use crate::base::fingerprint::{LargeValues, fingerprint_of};
 use crate::exchange::keys::identity::{
-    Compat, DerivationSettings, PluginOutput, compared_parts, derivation_of, retention_of,
+    Compat, DerivationSettings, PluginOutput, compared_parts, derivation_of,
 };
 use crate::exchange::request::context::Context;
 use crate::rules::generation::FormerSecret;
@@ -82,12 +83,13 @@ impl Receipts {
 }
 
 fn is_by_content(context: &Context, rule: KeyRule<'_>, output: &PluginOutput) -> bool {
-    output.is_derived()
-        && derives_from_content(
-            &context.generation.policy,
-            &rule.plugins[output.plugin],
-            retention_of(context.guard(), output.tracking.retention),
-        )
+    let KeySource::Derived(parts) = &output.tracking.key else { return false };
+    let plugin = context.generation.policy.properties_of(&rule.plugins[output.plugin]);
+    let begins_with = |constants: &[&str]| {
+        let mut parts = parts.iter();
+        constants.iter().all(|it| matches!(parts.next(), Some(Part::Text(text)) if text == it))
+    };
+    plugin.derived_keys == KeyKind::Content && !plugin.id_prefix.is_some_and(begins_with)
 }
 
 fn receipt(context: &Context, rule: KeyRule<'_>, output: &PluginOutput) -> Option<Receipt> {

@@ -1,0 +1,61 @@
+//! Reads the `config` of a built-in plugin. The plugin validates it, so a wrong value counts as missing here.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+pub(super) struct Config(BTreeMap<String, Value>);
+
+impl Config {
+    pub(super) fn parse(json: &str) -> Self {
+        Self(serde_json::from_str(json).unwrap_or_default())
+    }
+
+    pub(super) fn has(&self, setting: &str) -> bool {
+        self.0.contains_key(setting)
+    }
+
+    pub(super) fn text(&self, setting: &str) -> Option<&str> {
+        self.0.get(setting)?.as_str()
+    }
+
+    /// The parts of a request that a setting lists, such as `header:X-Shop`.
+    pub(super) fn parts(&self, setting: &str) -> impl Iterator<Item = &str> {
+        self.list(setting).iter().filter_map(Value::as_str)
+    }
+
+    pub(super) fn has_parts(&self, setting: &str) -> bool {
+        !self.list(setting).is_empty()
+    }
+
+    /// A constant such as `text:path-param:id` counts too, because released epochs depend on that.
+    pub(super) fn names_path_parameter(&self) -> bool {
+        let mut parts = self.0.keys().flat_map(|setting| self.parts(setting));
+        parts.any(|part| part.contains("path-param:"))
+    }
+
+    pub(super) fn compares_only_a_part(&self) -> bool {
+        let compares = |wanted: &str| self.parts("fingerprint").any(|part| part == wanted);
+        let compares_all = compares("path")
+            && compares("query")
+            && (compares("body") || compares("body-multipart"));
+        self.has_parts("ignore") || (self.has_parts("fingerprint") && !compares_all)
+    }
+
+    /// Whether a tool or a method has `derive = true`.
+    pub(super) fn derives_calls(&self) -> bool {
+        let tables = ["tools", "methods"].into_iter().filter_map(|it| self.0.get(it)?.as_object());
+        tables.flat_map(|table| table.values()).any(|call| call["derive"] == true)
+    }
+
+    /// In the format of `PluginSpec::config_json`.
+    pub(super) fn json_without(&self, settings: &[&str]) -> String {
+        let kept = self.0.iter().filter(|(setting, _)| !settings.contains(&setting.as_str()));
+        // Serialising JSON values cannot fail.
+        serde_json::to_string(&kept.collect::<BTreeMap<_, _>>()).unwrap_or_default()
+    }
+
+    fn list(&self, setting: &str) -> &[Value] {
+        self.0.get(setting).and_then(Value::as_array).map_or(&[], Vec::as_slice)
+    }
+}
