@@ -6,7 +6,7 @@ use oncegate_test_support::large;
 use oncegate_test_support::operator::{CommandOutput, keys};
 use oncegate_test_support::policy::{OPERATION, PAYMENTS};
 use oncegate_test_support::wait::until;
-use oncegate_test_support::{Gate, Gateway, Policy, Reply, Route, StoreKind, case};
+use oncegate_test_support::{Gate, Gateway, Policy, Reply, Route, StoreKind, Upstream, case};
 
 use super::shop::{
     ANA, BOB, REFUNDS, Shop, assert_ends, assert_refused, pay, payments, policy, request,
@@ -242,5 +242,37 @@ case!(on all,
         let one_operation = erase(&shop, &["--scope", ANA, "--operation", "refund"]);
         assert_ends(&one_operation, "erased: 0 answers, 0 kept keys");
         assert_ends(&erase(&shop, &["--like", &identity]), "erased: 1 answers, 0 kept keys");
+    }
+);
+
+case!(on shared because "it needs two gateways",
+    async fn the_records_of_another_service_on_the_store_are_no_gap(store) {
+        let (shop, mailer) = (Shop::start(store, payments()).await, Upstream::start().await);
+        let mails = Policy::with(&mailer).route(Route::guarded("mail", "/mail"));
+        let other = Gateway::start(&shop.store, mails).await;
+        shop.gateway.send(pay(ANA, "paid")).await.is_fresh(201);
+        let identity = the_record(&shop);
+        let mail = other.send(request("/mail", BOB, "mail")).await;
+        assert_ends(&erase(&shop, &["--scope", ANA]), "erased: 1 answers, 0 kept keys");
+        other.send(request("/mail", BOB, "mail")).await.is_replay_of(mail.is_fresh(201));
+        other.terminate().await;
+        assert_ends(&erase(&shop, &["--like", &identity]), "erased: 0 answers, 0 kept keys");
+    }
+);
+
+case!(on all,
+    async fn a_removed_route_is_named_after_the_upstream_and_all_operations_have_changed(store) {
+        let shop = Shop::start(store, payments().scope_header("X-Account")).await;
+        shop.gateway.send(pay(ANA, "paid").header("X-Account", "7")).await.is_fresh(201);
+        let moved = Upstream::start().await;
+        let ship = || Route::guarded("ship", "/ship").scope_header("Authorization");
+        let with_ship = |upstream| Policy::with(upstream).route(ship());
+        shop.gateway.terminate().await;
+        Gateway::start(&shop.store, with_ship(&shop.upstream)).await.terminate().await;
+
+        let gateway = Gateway::start(&shop.store, with_ship(&moved)).await;
+        gateway.send(request("/ship", ANA, "shipped")).await.is_fresh(201);
+        let erased = keys(&gateway, "erase", &["--scope", ANA, "--apply", "--by", "dpo"]);
+        assert_incomplete(&erased, "Not covered: records of a route that was removed");
     }
 );

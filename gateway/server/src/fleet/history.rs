@@ -14,6 +14,7 @@ mod heartbeat;
 pub(crate) mod tenants;
 pub(crate) mod writer;
 
+use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
@@ -241,6 +242,12 @@ impl History {
             self.tenants.add(&scopes.iter().map(|scope| (scope, now)).collect::<Vec<_>>(), now);
             self.write_policies().await;
         }
+    }
+
+    /// The guarded operations of the other services that use this store, or have used it.
+    pub(crate) async fn operations_of_other_services(&self) -> Result<HashSet<String>, Error> {
+        let rules = load(&self.handle.store).await?.map(|past| past.rules).unwrap_or_default();
+        Ok(stored::operations_of_other_services(&rules, &self.handle.generation.load().policy))
     }
 
     /// `None` if the scan fails or times out.

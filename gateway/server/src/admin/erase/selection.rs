@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashSet};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use oncegate_core::{Identity, OwnerToken, Record, State};
+use oncegate_core::{Identity, Operation, OwnerToken, Record, State};
 use oncegate_policy::internal::{KeyRule, Overlap, PolicySet, Route, ScopeSource};
 use serde::Deserialize;
 use serde_json::Value;
@@ -62,7 +62,9 @@ pub(super) struct Coverage {
     not_covered: BTreeSet<String>,
     /// The operation of the record that names the caller. That record shows the scope, also without a route.
     like: Option<OperationMark>,
-    /// How many records of these operations may have something to erase, and are not selected.
+    /// The operations of other services on this store. They are read when a record has no route.
+    other_services: Option<HashSet<OperationMark>>,
+    /// How many records of the operations in `not_covered` may have something to erase, and are not selected.
     not_covered_records: u64,
     /// Whether a record was selected, even one that is erased already.
     is_found: bool,
@@ -88,8 +90,10 @@ impl Coverage {
             let is_uncovered = match name {
                 Some(name) => self.not_covered.contains(name),
                 None => {
+                    let mark = owner::prefix_of(&record.claim.owner);
                     matches!(selection, Selection::Callers(_))
-                        && self.like != Some(owner::prefix_of(&record.claim.owner))
+                        && self.like != Some(mark)
+                        && !self.is_of_other_service(gateway, mark).await?
                 }
             };
             let is_at_risk = !is_empty && is_uncovered;
@@ -110,6 +114,20 @@ impl Coverage {
             }
         }
         Ok(())
+    }
+
+    async fn is_of_other_service(
+        &mut self,
+        gateway: &Gateway,
+        mark: OperationMark,
+    ) -> Result<bool, Rejection> {
+        if self.other_services.is_none() {
+            let names =
+                gateway.fleet.history.operations_of_other_services().await.map_err(failed)?;
+            let operations = names.iter().filter_map(|name| Operation::parse(name).ok());
+            self.other_services = Some(operations.flat_map(|it| owner::marks_of(&it)).collect());
+        }
+        Ok(self.other_services.as_ref().is_some_and(|marks| marks.contains(&mark)))
     }
 
     pub(super) fn write_to(self, answer: &mut Value) {
@@ -159,6 +177,7 @@ impl Selection {
                 operation,
                 not_covered,
                 like: mark,
+                other_services: None,
                 not_covered_records: 0,
                 is_found: false,
             },

@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 
 use oncegate_core::hex;
 use oncegate_policy::internal::{
-    Component, Coverage, Guard, Overlap, Route, RouteOutline, longest_record_lifetime,
+    Component, Coverage, Guard, Overlap, PolicySet, Route, RouteOutline, longest_record_lifetime,
     record_lifetime,
 };
 use oncegate_policy::{Mode, PathPattern, RouteMatch};
@@ -284,7 +284,34 @@ fn own_coverages<'a>(
     own.map(|(usage, rules)| (usage, rules.coverage(&shadowed))).collect()
 }
 
-/// The same at a reload, for these routes alone.
+/// The guarded operations of other services on this store.
+///
+/// A policy is of this service if it has an upstream endpoint or a guarded operation in common with today's policy,
+/// or with another one of this service. In doubt it is of this service, unlike in [`own_coverages`]: a wrong answer
+/// would hide the records of a removed route.
+pub(crate) fn operations_of_other_services(
+    remembered: &[(Usage, StoredRules)],
+    today: &PolicySet,
+) -> HashSet<String> {
+    let mut upstreams: HashSet<String> = today.routes.iter().flat_map(|it| endpoints(it)).collect();
+    let guarded = today.routes.iter().filter(|route| route.guard.is_some());
+    let mut operations: HashSet<&str> = guarded.map(|route| route.operation.as_str()).collect();
+    let mut others: Vec<&StoredRules> = remembered.iter().map(|(_, rules)| rules).collect();
+    loop {
+        let is_own = |guard: &StoredGuard| {
+            operations.contains(guard.operation.as_str())
+                || guard.endpoints.iter().any(|one| upstreams.contains(one))
+        };
+        let Some(own) = others.iter().position(|rules| rules.guards().any(is_own)) else { break };
+        for guard in others.swap_remove(own).guards() {
+            operations.insert(&guard.operation);
+            upstreams.extend(guard.endpoints.iter().cloned());
+        }
+    }
+    others.into_iter().flat_map(StoredRules::guards).map(|guard| guard.operation.clone()).collect()
+}
+
+/// [`review`] at a reload, for these routes alone.
 pub(crate) fn review_returning_routes(
     remembered: Vec<(Usage, StoredRules)>,
     routes: Vec<(&Route, &Guard, Epoch)>,
