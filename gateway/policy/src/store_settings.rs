@@ -13,6 +13,8 @@ use crate::store_url::{PostgresAddress, StoreAddress};
 pub struct StoreSettings {
     /// The kind and address of the store.
     pub address: StoreAddress,
+    /// Whether `address` is the default, because no file, variable or flag sets `store.url`.
+    pub is_default_address: bool,
     /// Separates gateways that share a store. It is part of every identity.
     pub namespace: String,
     /// The timeout of one command.

@@ -4,6 +4,7 @@ mod background;
 mod last_store;
 mod postgres;
 pub(crate) mod reload;
+mod review;
 mod signals;
 mod store;
 
@@ -26,9 +27,10 @@ use tokio_util::sync::CancellationToken;
 use self::background::SHUTDOWN_TIMEOUT;
 use self::last_store::find_store;
 use self::reload::{Reloader, WatchedFiles};
+pub use self::review::review_start;
 pub use self::signals::{Interrupted, Signals, ask_to_stop};
+pub use self::store::open_side;
 use self::store::{NEW_STORE, OpenStore, sealed};
-pub use self::store::{open_side, review_start};
 use crate::admin;
 use crate::admin::port::{AdminPort, AdminSocket};
 use crate::base::cores;
@@ -273,7 +275,7 @@ pub fn announce(app: &App) -> std::io::Result<()> {
     writeln!(out, "admin on http://{}", app.admin_address)?;
     // With an access log, a program reads the lines that follow. The log has the notice too.
     if app.has_new_store && app.settings.listener.access_log == AccessLogFormat::Off {
-        writeln!(out, "NEW STORE at {}\n{NEW_STORE}.", app.settings.store.address.place())?;
+        writeln!(out, "NEW STORE at {}\n{NEW_STORE}.", app.gateway.store_place)?;
     }
     out.flush()?;
     notify_manager(NotifyState::Ready);

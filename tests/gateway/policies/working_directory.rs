@@ -1,9 +1,11 @@
 //! Which embedded store a policy of `init` uses, when the policy or the working directory moves.
 
-use std::fs;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 
 use oncegate_test_support::gateway::Launch;
+use oncegate_test_support::wait::until;
 use oncegate_test_support::{Gateway, Request, Store, Upstream};
 use tempfile::TempDir;
 
@@ -32,18 +34,29 @@ impl Machine {
         assert_eq!(written.code, Some(0), "{written:?}");
     }
 
-    async fn start(&self, policies: &str, from: &str) -> Gateway {
-        let launch = Launch::on_url("", "")
-            .config_directory(&self.folder(policies))
-            .working_directory(&self.folder(from))
-            .env("ONCEGATE_LISTENER__ADDRESS", "127.0.0.1:0")
-            .env("ONCEGATE_ADMIN__ADDRESS", "127.0.0.1:0");
-        launch.start().await
+    fn read_only(&self, name: &str) {
+        fs::set_permissions(self.folder(name), Permissions::from_mode(0o555)).expect("changed");
     }
 
-    /// Starts a gateway, sends it the one payment, and stops it. Returns its warnings.
+    fn launch(&self, policies: &str, from: &str) -> Launch {
+        Launch::on_url("", "")
+            .config_directory(&self.folder(policies))
+            .working_directory(&self.folder(from))
+            .obeying_permissions()
+            .env("ONCEGATE_LISTENER__ADDRESS", "127.0.0.1:0")
+            .env("ONCEGATE_ADMIN__ADDRESS", "127.0.0.1:0")
+    }
+
+    async fn start(&self, policies: &str, from: &str) -> Gateway {
+        self.launch(policies, from).start().await
+    }
+
     async fn pay(&self, policies: &str, from: &str) -> String {
-        let gateway = self.start(policies, from).await;
+        self.pay_at(self.start(policies, from).await).await
+    }
+
+    /// Sends a gateway the one payment, and stops it. Returns its warnings.
+    async fn pay_at(&self, gateway: Gateway) -> String {
         assert_eq!(gateway.send(Request::post("/pay").key("a")).await.status, 201);
         let warnings = gateway.status().await["warnings"].to_string();
         gateway.terminate().await;
@@ -89,7 +102,11 @@ async fn a_policy_that_was_started_in_its_folder_finds_its_records_from_anywhere
         machine.init(policies, "--api json");
         assert_eq!(machine.pay(policies, "shop").await, NONE);
         let check = format!("check --config ../{policies} --against store");
-        assert_eq!(oncegate_in(&machine.folder("elsewhere"), &check).code, Some(0));
+        let checked = oncegate_in(&machine.folder("elsewhere"), &check);
+        assert!(
+            checked.code == Some(0) && checked.out.contains("a start forgets no key"),
+            "{checked:?}"
+        );
         assert_eq!(machine.pay(policies, "elsewhere").await, NONE);
         assert_eq!(machine.upstream.runs(), 1);
     }
@@ -169,4 +186,56 @@ async fn a_store_url_that_is_mistyped_or_missing_is_named_with_the_last_store() 
         fs::write(&file, setting(&last)).expect("written");
         assert_eq!(machine.pay(policies, "state").await, NONE);
     }
+}
+
+#[tokio::test]
+async fn a_store_that_is_named_wins_over_the_one_beside_the_policy() {
+    let machine = Machine::new().await;
+    machine.init("shop", "--api json");
+    machine.pay("shop", "shop").await;
+    let url = "embedded:./data";
+    for way in ["flag", "variable", "file"] {
+        let launch = machine.launch("shop", way);
+        let launch = match way {
+            "flag" => launch.argument("--store").argument(url),
+            "variable" => launch.env("ONCEGATE_STORE__URL", url),
+            _ => {
+                let file = machine.folder("shop").join("store.toml");
+                fs::write(file, format!("store.url = '{url}'")).expect("written");
+                launch
+            }
+        };
+        let warnings = machine.pay_at(launch.start().await).await;
+        assert!(warnings.contains(&format!("/{way}/data: retries")), "{warnings}");
+    }
+    assert_eq!(machine.upstream.runs(), 4);
+}
+
+#[tokio::test]
+async fn a_start_from_a_read_only_directory_keeps_its_records_beside_the_policy() {
+    let machine = Machine::new().await;
+    machine.init("elsewhere", "--api json -o ../oncegate.toml");
+    machine.read_only("root");
+    let gateway = machine.start("", "root").await;
+    let store = machine.folder("").canonicalize().expect("a path").join("data");
+    let notice = format!("NEW STORE at embedded:{}", store.display());
+    until("the notice", async || gateway.printed().contains(&notice).then_some(())).await;
+    assert_eq!(machine.pay_at(gateway).await, NONE);
+    for from in ["root", "elsewhere"] {
+        assert_eq!(machine.pay("", from).await, NONE);
+    }
+    assert_eq!(machine.upstream.runs(), 1);
+}
+
+#[tokio::test]
+async fn a_read_only_directory_gets_no_empty_store_in_place_of_a_named_or_a_used_one() {
+    let machine = Machine::new().await;
+    machine.init("shop", "--api json");
+    machine.read_only("root");
+    let named = machine.launch("shop", "root").argument("--store=embedded:data").refused().await;
+    machine.pay("shop", "state").await;
+    for refusal in [named, machine.launch("shop", "root").refused().await] {
+        assert!(refusal.log.contains("store.url: embedded:"), "{}", refusal.log);
+    }
+    assert!(!machine.folder("shop").join("data").exists());
 }

@@ -39,6 +39,7 @@ pub struct Launch {
     /// A directory that the test itself fills, instead of one file that the harness writes.
     config: Option<PathBuf>,
     working_directory: Option<PathBuf>,
+    obeys_permissions: bool,
     /// A socket to listen on, as a service manager hands it over.
     socket: Option<OwnedFd>,
     /// More of its command line.
@@ -65,6 +66,7 @@ impl Launch {
             environment: Vec::new(),
             config: None,
             working_directory: None,
+            obeys_permissions: false,
             socket: None,
             arguments: Vec::new(),
             patience: PATIENCE,
@@ -122,6 +124,12 @@ impl Launch {
         self
     }
 
+    /// Lets the permissions of files apply to it, also if the tests run as root.
+    pub fn obeying_permissions(mut self) -> Self {
+        self.obeys_permissions = true;
+        self
+    }
+
     /// The whole document: what the harness adds, and the policy.
     pub fn document(&self) -> String {
         document(&self.settings, &self.namespace, &self.policy)
@@ -174,6 +182,11 @@ impl Launch {
             command = Command::new("sh");
             command.args(["-c", "exec \"$0\" \"$@\" 3<&0 </dev/null"]).arg(&program);
             command.env("LISTEN_FDS", "1");
+        } else if self.obeys_permissions && nix::unistd::geteuid().is_root() {
+            command = Command::new("setpriv");
+            command
+                .args(["--bounding-set=-dac_override", "--inh-caps=-dac_override", "--"])
+                .arg(&program);
         }
         command.args(["serve", "--config"]).arg(&config).args(self.arguments);
         command.envs(cache).envs(self.environment);

@@ -61,13 +61,14 @@ impl StatusRoute {
 /// `old` is a policy path, a saved `/status` (`.json`), the URL of an admin listener, or `store`.
 pub(super) async fn compare(
     old: &str,
+    new: &Path,
     after: &Generation,
     settings: &Settings,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
     writeln!(out, "\nagainst {old}:")?;
     if old == STORE {
-        return compare_with_store(after, settings, out).await;
+        return compare_with_store(new, after, settings, out).await;
     }
     let is_url = old.starts_with("http://");
     if !is_url && Path::new(old).extension().is_none_or(|end| end != "json") {
@@ -115,11 +116,12 @@ pub(super) async fn compare(
 
 /// Runs the comparison with the store's policy history that `serve` runs at startup.
 async fn compare_with_store(
+    new: &Path,
     after: &Generation,
     settings: &Settings,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
-    let past = review_start(after, settings).await;
+    let past = review_start(after, settings, Some(new)).await;
     let Some(review) = past.with_context(|| format!("--against {STORE}"))? else {
         writeln!(out, "  the store remembers no policies")?;
         return Ok(());

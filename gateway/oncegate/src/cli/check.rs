@@ -96,7 +96,7 @@ pub(super) async fn run(check: Check) -> Result<(), Failure> {
         openapi::compare(file, document, &generation, &mut out)?;
     }
     if let Some(old) = &check.against {
-        against::compare(old, &generation, &settings, &mut out).await?;
+        against::compare(old, &check.config, &generation, &settings, &mut out).await?;
     }
     writeln!(out, "ok: {} routes, {} plugins", rows.len() - 1, generation.plugins().len())?;
     Ok(())

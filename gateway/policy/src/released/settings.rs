@@ -141,7 +141,10 @@ impl Store {
 
 impl From<&Store> for StoreSettings {
     fn from(store: &Store) -> Self {
-        store!(store => Self { address: store.url.address() })
+        // The released type does not say whether its URL was set.
+        let address = store.url.address();
+        let is_default_address = address == StoreAddress::Embedded("./data".into());
+        store!(store => Self { address, is_default_address })
     }
 }
 

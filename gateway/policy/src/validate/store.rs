@@ -54,6 +54,7 @@ pub(crate) fn store(document: StoreDocument, report: &Report) -> StoreSettings {
         compress: document.compress.value,
         wait_replicas: wait_replicas.value,
         wait_timeout: wait_timeout.value,
+        is_default_address: document.url.is_absent(),
         address: document.url.value,
         namespace: document.namespace.value.0,
         username: document.username.value(),

@@ -1,16 +1,19 @@
 //! Notices a start on the wrong embedded store: from another folder, or with a `store.url` that is mistyped or
 //! missing. Retries of earlier requests would run again, and an empty store cannot tell.
 //!
-//! So a hidden file beside the policy names its last store. If that lies beside or above the policy, the two
-//! belong together, and a start from another folder uses it. Any other start gets the store that its settings
-//! name, and a warning: a script may start one policy in a new folder each time, to get an empty store.
+//! So a hidden file beside the policy names its last store. A `store.url` that is set always counts, and a start on
+//! another store than the last one gets a warning. Only the default store, `./data`, is looked for elsewhere:
+//!
+//! - If the last store lies beside or above the policy, the two belong together, and a start from another folder
+//!   uses it.
+//! - If the working directory cannot be written, and the policy has no store elsewhere, the store is beside the policy.
 //!
 //! The file has an absolute path. So a copy of the folder in an image does not draw the records away from
 //! the container's volume.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::io::{self, ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 
 use oncegate_config::bounded;
@@ -29,22 +32,14 @@ pub(super) async fn find_store(
     policy: Option<&Path>,
     cores: &[Handle],
 ) -> anyhow::Result<(OpenStore, Option<String>)> {
-    let relative = match &settings.address {
-        StoreAddress::Embedded(path) => Some(path.as_path()).filter(|path| path.is_relative()),
-        StoreAddress::Redis(_) | StoreAddress::Postgres(_) => None,
-    };
     let last = policy.and_then(LastStore::of);
-    if let Some(address) = last.as_ref().and_then(|last| last.near_policy(relative?)) {
-        let own = StoreSettings { address, ..settings.clone() };
-        match open_store(&own, TableCreation::UnlessElsewhere, cores).await {
-            Ok(opened) => return Ok((opened, None)),
-            // Another gateway may have it open, or it may be another user's.
-            Err(error) => tracing::warn!(
-                error = format!("{error:#}"),
-                "the store that this policy used last cannot be opened"
-            ),
-        }
+    if let Some(opened) = open_near_policy(settings, last.as_ref(), cores).await {
+        return Ok((opened, None));
     }
+    let address = last.as_ref().and_then(|last| last.instead_of_read_only(default_path(settings)?));
+    let address = address.unwrap_or_else(|| settings.address.clone());
+    let settings = &StoreSettings { address, ..settings.clone() };
+    let relative = relative_path(settings);
     let opened = open_store(settings, TableCreation::UnlessElsewhere, cores).await?;
     let warning = match &last {
         Some(last) => last.review(relative, &opened),
@@ -54,6 +49,49 @@ pub(super) async fn find_store(
         tracing::warn!(warning, "store");
     }
     Ok((opened, warning))
+}
+
+/// Opens the store that [`find_store`] would open. `None` if that would create an embedded store: the next start
+/// would then not say that it is new.
+pub(super) async fn find_existing_store(
+    settings: &StoreSettings,
+    policy: Option<&Path>,
+) -> anyhow::Result<Option<OpenStore>> {
+    let last = policy.and_then(LastStore::of);
+    if let Some(opened) = open_near_policy(settings, last.as_ref(), &[]).await {
+        return Ok(Some(opened));
+    }
+    if matches!(&settings.address, StoreAddress::Embedded(path) if !path.exists()) {
+        return Ok(None);
+    }
+    open_store(settings, TableCreation::UnlessElsewhere, &[]).await.map(Some)
+}
+
+async fn open_near_policy(
+    settings: &StoreSettings,
+    last: Option<&LastStore>,
+    cores: &[Handle],
+) -> Option<OpenStore> {
+    let address = last?.near_policy(default_path(settings)?)?;
+    let own = StoreSettings { address, ..settings.clone() };
+    let opened = open_store(&own, TableCreation::UnlessElsewhere, cores).await;
+    // Another gateway may have it open, or it may be another user's.
+    let warn = |error: &anyhow::Error| {
+        let error = format!("{error:#}");
+        tracing::warn!(error, "the store that this policy used last cannot be opened");
+    };
+    opened.inspect_err(warn).ok()
+}
+
+fn relative_path(settings: &StoreSettings) -> Option<&Path> {
+    match &settings.address {
+        StoreAddress::Embedded(path) => Some(path.as_path()).filter(|path| path.is_relative()),
+        StoreAddress::Redis(_) | StoreAddress::Postgres(_) => None,
+    }
+}
+
+fn default_path(settings: &StoreSettings) -> Option<&Path> {
+    relative_path(settings).filter(|_| settings.is_default_address)
 }
 
 struct LastStore {
@@ -86,6 +124,19 @@ impl LastStore {
         // Even an empty folder was made for a store, such as the mount point of a volume.
         (is_near && is_embedded_store(last) && !relative.exists())
             .then(|| StoreAddress::Embedded(last.to_owned()))
+    }
+
+    /// The store beside the policy, if the default one cannot be created. If the policy's records are elsewhere, the
+    /// start fails instead: an empty store would let retries run again.
+    fn instead_of_read_only(&self, relative: &Path) -> Option<StoreAddress> {
+        let beside = self.folder.join(relative);
+        let is_elsewhere = self.place.as_ref().is_some_and(|last| directory(last) != Some(&beside));
+        (!is_elsewhere && is_refused(relative)).then(|| {
+            tracing::info!(
+                "the working directory cannot be written, so the store is beside the policy"
+            );
+            StoreAddress::Embedded(beside)
+        })
     }
 
     /// Returns the warning for a start on this store, and writes the file.
@@ -122,6 +173,15 @@ impl LastStore {
         drop(fs::remove_file(&self.file));
         File::create_new(&self.file)?.write_all(format!("{place}\n").as_bytes())
     }
+}
+
+/// Whether this directory is missing, and the process may not create it. Only an attempt shows that for certain.
+fn is_refused(directory: &Path) -> bool {
+    // The store creates it again, with its own permissions.
+    let attempt = fs::create_dir(directory).map(|()| drop(fs::remove_dir(directory)));
+    attempt.is_err_and(|error| {
+        matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem)
+    })
 }
 
 fn directory(place: &str) -> Option<&Path> {

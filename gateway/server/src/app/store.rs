@@ -1,12 +1,12 @@
 //! Opens the store that the settings name. Only this file and `postgres.rs` name a concrete store.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use anyhow::Context as _;
 use oncegate_config::bounded::{self, DOCUMENT_BYTES_MAX};
 use oncegate_config::secret::read_secret_file;
-use oncegate_policy::internal::{Settings, StoreAddress, StoreSettings, is_embedded_store};
+use oncegate_policy::internal::{StoreAddress, StoreSettings, is_embedded_store};
 use oncegate_policy::{Sealing, Secret};
 use oncegate_store::internal::TableCreation;
 use oncegate_store::{
@@ -18,10 +18,8 @@ use tokio::runtime::Handle;
 
 use super::postgres;
 use crate::base::credential_files::{CredentialFile, CredentialFiles};
-use crate::fleet::{history, moving};
+use crate::fleet::moving;
 use crate::records::metered::MeteredStore;
-use crate::rules::epoch::{Review, stored};
-use crate::rules::generation::Generation;
 use crate::telemetry::metrics::Metrics;
 
 /// The timeout of one connection attempt to Redis.
@@ -142,25 +140,6 @@ pub async fn open_side(settings: &StoreSettings, creates: bool) -> anyhow::Resul
     let (place, namespace) = (settings.address.place(), settings.namespace.clone());
     let metered = MeteredStore::new(store.clone(), &Metrics::new());
     Ok(moving::Side { store, metered, place, namespace, is_shared: embedded.is_none() })
-}
-
-/// Compares these policies with those in the store's history, as a start would. `None` if the store
-/// has no history.
-pub async fn review_start(
-    after: &Generation,
-    settings: &Settings,
-) -> anyhow::Result<Option<Review>> {
-    // If this created the store, the next start would not say that it is new.
-    if matches!(&settings.store.address, StoreAddress::Embedded(path) if !path.exists()) {
-        return Ok(None);
-    }
-    let opened = open_store(&settings.store, TableCreation::UnlessElsewhere, &[]).await?;
-    let store = MeteredStore::new(opened.store, &Metrics::new());
-    let health = store.health();
-    anyhow::ensure!(health.ready, "it is not ready: {}", health.problem.unwrap_or_default());
-    let past = history::writer::load(&store).await;
-    store.close().await;
-    Ok(past?.map(|past| stored::review(past.rules, after, SystemTime::now()).0))
 }
 
 /// Wraps the store even without keys. Otherwise a gateway that lacks the keys would take a sealed

@@ -32,5 +32,5 @@ pub async fn review_start(
     after: &Generation,
     settings: &Settings,
 ) -> anyhow::Result<Option<Review>> {
-    app::review_start(&after.own, &settings.into()).await
+    app::review_start(&after.own, &settings.into(), None).await
 }
