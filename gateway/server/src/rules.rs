@@ -6,5 +6,6 @@ pub(crate) mod downloads;
 pub mod epoch;
 pub(crate) mod frozen;
 pub(crate) mod generation;
+pub(crate) mod kept_guards;
 pub(crate) mod plugins;
 pub(crate) mod rollback_watch;

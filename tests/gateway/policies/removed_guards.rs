@@ -5,9 +5,12 @@ use std::fmt::Display;
 use oncegate_test_support::gateway::Launch;
 use oncegate_test_support::operator::command;
 use oncegate_test_support::policy::{OPERATION, PAYMENTS};
+use oncegate_test_support::receipts::{Shop, cut};
 use oncegate_test_support::wait::until;
-use oncegate_test_support::world::KEY;
-use oncegate_test_support::{Gateway, Policy, Route, Store, StoreKind, Upstream, World, case};
+use oncegate_test_support::world::{BODY, KEY};
+use oncegate_test_support::{
+    Gateway, Policy, Request, Route, Store, StoreKind, Upstream, World, case,
+};
 
 use crate::common::{oncegate, route_warnings, text};
 
@@ -35,6 +38,20 @@ async fn save_and_see_it_wait(gateway: &Gateway, policy: impl Display) {
     .await;
 }
 
+/// Saves a policy, and returns when it serves while the removal of a guard waits.
+async fn save_and_see_a_removal_wait(gateway: &Gateway, policy: impl Display) {
+    gateway.reload(policy).await;
+    let report = gateway.status().await["last_reload"].take();
+    assert!(report["ok"] == true && report["waits_until"].is_string(), "{report}");
+}
+
+/// Sends a new write and its retry. Each needs a key of its own.
+async fn is_guarded(gateway: &Gateway, path: &str, key: &str) -> bool {
+    let write = Request::post(path).key(key).json(BODY);
+    assert_eq!(gateway.send(write.clone()).await.status, 201, "{path}");
+    gateway.send(write).await.outcome() == Some("replayed")
+}
+
 /// Saves a policy, and fails if the watcher holds it back.
 async fn save_and_see_it_apply(gateway: &Gateway, policy: impl Display) {
     let before = gateway.generation().await;
@@ -54,10 +71,10 @@ async fn a_half_written_file_removes_no_guard_even_if_the_finished_one_is_refuse
     save_and_see_it_wait(&world.gateway, unguarded(&world.upstream)).await;
     world.pay(KEY).await.is_replay_of(&first);
     let status = command(&world.gateway, &["status"], &[]).out;
-    assert!(
-        status.contains(": waits, the old") && status.contains("POST /v1/payments"),
-        "{status}"
-    );
+    let waits = ": waits to remove a guard, generation 1 serves";
+    assert!(status.contains(waits) && status.contains("POST /v1/payments"), "{status}");
+    let report = world.gateway.status().await["last_reload"].take();
+    assert!(report["ok"] == true && report["error"].is_null(), "{report}");
     let refusals = [("result", "refused")];
     assert_eq!(world.gateway.metrics().await.sum("oncegate_reloads_total", &refusals), 0);
 
@@ -77,6 +94,98 @@ async fn a_removal_that_stands_is_applied_and_one_that_was_overwritten_is_not() 
     until("the removal", async || (standing.gateway.generation().await == 2).then_some(())).await;
     assert_eq!(standing.pay(KEY).await.outcome(), None);
     overwritten.pay(KEY).await.is_fresh(201);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_guard_that_moves_counts_on_the_new_path_at_once_and_on_the_old_one_until_the_wait_ends()
+{
+    let world = guarded_world().await;
+    let (gateway, first) = (&world.gateway, world.pay(KEY).await);
+    save_and_see_a_removal_wait(gateway, guarding(&world.upstream, "/v2/payments")).await;
+    assert!(is_guarded(gateway, "/v2/payments", "new").await);
+    world.pay(KEY).await.is_replay_of(&first);
+    assert!(!gateway.log().contains(NAMED) && route_warnings(gateway).await.is_empty());
+
+    gateway.until_logged(NAMED).await;
+    assert_eq!(route_warnings(gateway).await, REMOVED);
+    assert!(!is_guarded(gateway, PAYMENTS, "late").await);
+    let status = gateway.status().await;
+    assert!(
+        status["generation"] == 2 && status["last_reload"]["waits_until"].is_null(),
+        "{status}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_upstream_serves_while_a_removal_waits() {
+    let (world, moved) = (guarded_world().await, Upstream::start().await);
+    let first = world.pay(KEY).await;
+    save_and_see_a_removal_wait(&world.gateway, unguarded(&moved)).await;
+    world.gateway.send(Request::post("/other")).await;
+    world.pay(KEY).await.is_replay_of(&first);
+    assert_eq!((world.upstream.runs(), moved.runs()), (1, 1));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn guards_are_kept_across_further_changes_and_refusals_until_the_command_removes_them() {
+    let world = guarded_world().await;
+    let (gateway, paths) = (&world.gateway, [PAYMENTS, "/v2/payments", "/v3/payments"]);
+    for path in &paths[1..] {
+        save_and_see_a_removal_wait(gateway, guarding(&world.upstream, path)).await;
+    }
+    gateway.reload_refused("[[route]\n", "oncegate.toml").await;
+    for path in paths {
+        assert!(is_guarded(gateway, path, path).await, "{path}");
+    }
+    let status = command(gateway, &["status"], &[]).out;
+    assert!(status.contains("`POST /v1/payments` still has its earlier guard"), "{status}");
+
+    save_and_see_a_removal_wait(gateway, guarding(&world.upstream, paths[2])).await;
+    assert_eq!(command(gateway, &["reload"], &["--by", "test"]).code, Some(0));
+    for path in paths {
+        assert_eq!(is_guarded(gateway, path, &format!("{path}-late")).await, path == paths[2]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_kept_guard_cannot_return_with_other_keys() {
+    let world = guarded_world().await;
+    let first = world.pay(KEY).await;
+    let with_mail = || unguarded(&world.upstream).route(Route::guarded("mail", "/mail"));
+    save_and_see_a_removal_wait(&world.gateway, with_mail()).await;
+    let other_scope = Route::guarded(OPERATION, PAYMENTS).scope_header("X-Account");
+    world.gateway.reload_refused(with_mail().route(other_scope), "scope changed").await;
+    world.pay(KEY).await.is_replay_of(&first);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_kept_guard_still_sends_a_request_with_a_receipt_again() {
+    let policy = |upstream: &Upstream, path| {
+        unguarded(upstream).route(Route::guarded(OPERATION, path).set("receipts", "true"))
+    };
+    let world = World::start(StoreKind::Embedded, |upstream| policy(upstream, PAYMENTS)).await;
+    let shop = Shop::behind(&world.upstream);
+    save_and_see_a_removal_wait(&world.gateway, policy(&world.upstream, "/v2/payments")).await;
+    shop.then(cut);
+    world.pay(KEY).await.is_fresh(201);
+    assert_eq!(shop.orders(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_waits_as_a_whole_while_eight_earlier_removals_wait() {
+    let world = guarded_world().await;
+    let policy = |number: usize| guarding(&world.upstream, &format!("/v{number}/payments"));
+    for number in 2..=9 {
+        save_and_see_a_removal_wait(&world.gateway, policy(number)).await;
+    }
+    world.gateway.write(policy(10));
+    until("the whole change to wait", async || {
+        let report = world.gateway.status().await["last_reload"].take();
+        report["notes"].to_string().contains("this change waits").then_some(())
+    })
+    .await;
+    assert!(is_guarded(&world.gateway, PAYMENTS, "first").await);
+    assert!(is_guarded(&world.gateway, "/v9/payments", "last").await);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -106,7 +215,8 @@ async fn the_command_and_the_signal_remove_a_guard_at_once_and_name_it() {
     let waits_until = world.gateway.status().await["last_reload"]["waits_until"].take();
     world.gateway.hang_up();
     let applied = until("the reload", async || {
-        Some(world.gateway.status().await["last_reload"].take()).filter(|it| it["ok"] == true)
+        Some(world.gateway.status().await["last_reload"].take())
+            .filter(|it| it["waits_until"].is_null())
     })
     .await;
     assert!(applied["at"].as_str() < waits_until.as_str(), "{applied}");

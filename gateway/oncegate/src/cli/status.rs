@@ -160,15 +160,15 @@ fn print_fleet(out: &mut dyn Write, fleet: &Value) -> std::io::Result<()> {
 /// Leaves out the notes that repeat a route warning of `printed`.
 fn print_reload(out: &mut dyn Write, reload: &Value, printed: &[Value]) -> std::io::Result<()> {
     let at = text(&reload["at"]);
-    match reload["ok"] == true {
-        true => writeln!(out, "reload       {at}: applied, generation {}", reload["generation"])?,
-        false => {
-            let result = if reload["waits_until"].is_null() { "refused" } else { "waits" };
-            writeln!(out, "reload       {at}: {result}, the old policies keep serving")?;
-            text(&reload["error"])
-                .lines()
-                .try_for_each(|why| writeln!(out, "             {why}"))?;
-        }
+    let generation = &reload["generation"];
+    let result = match (reload["waits_until"].is_null(), reload["ok"] == true) {
+        (true, true) => format!("applied, generation {generation}"),
+        (true, false) => "refused, the old policies keep serving".to_owned(),
+        (false, _) => format!("waits to remove a guard, generation {generation} serves"),
+    };
+    writeln!(out, "reload       {at}: {result}")?;
+    for why in reload["error"].as_str().unwrap_or_default().lines() {
+        writeln!(out, "             {why}")?;
     }
     for section in list(&reload["needs_restart"]) {
         writeln!(out, "             [{}] needs a restart", text(section))?;

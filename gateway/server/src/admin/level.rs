@@ -82,7 +82,8 @@ pub(super) fn warnings(gateway: &Gateway, generation: &Generation) -> Vec<Value>
         all.push(warning(operation, code, &detail));
     }
     let removed = gateway.fleet.history.removed_guards.load();
-    for (operation, detail) in removed.warnings(&generation.coverage, SystemTime::now()) {
+    let kept = gateway.kept_guards.load();
+    for (operation, detail) in removed.warnings(&generation.coverage, &kept, SystemTime::now()) {
         all.push(warning(&operation, "guard-removed", &detail));
     }
     all

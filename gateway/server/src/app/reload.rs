@@ -4,7 +4,8 @@
 //! (`rollback_watch`). A reload whose plugins cannot be downloaded is retried with a growing delay.
 //!
 //! The watcher also sees files that are still being written. So if a change that it found removes a guard,
-//! that change waits for [`REMOVAL_DELAY`], and is dropped if the files change again.
+//! the removal waits until the routes have stood for [`REMOVAL_DELAY`]. The rest of the change applies at once
+//! (`kept_guards`). A change that only removes waits as a whole.
 
 use std::path::PathBuf;
 use std::pin::pin;
@@ -12,9 +13,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use oncegate_core::internal::backoff::Backoff;
-use oncegate_http::internal::adopt;
 use oncegate_plugin_host::Host;
-use oncegate_policy::internal::{GuardedWrites, LoadedConfig, Settings};
+use oncegate_policy::internal::{LoadedConfig, Route, Settings};
 use oncegate_policy::{Source, Watcher};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, oneshot};
@@ -27,6 +27,7 @@ use crate::rules::epoch::other_store::other_store_note;
 use crate::rules::epoch::removed::GuardReview;
 use crate::rules::epoch::{self, format_time};
 use crate::rules::generation::Generation;
+use crate::rules::kept_guards::{KeptGuards, only_removes};
 use crate::rules::rollback_watch::RollbackWatch;
 
 /// How often the rollback watch is checked.
@@ -82,11 +83,25 @@ struct Change {
     store_note: Option<String>,
 }
 
-/// A change that is held back. It is kept, and not read again: by then a writer may have begun anew.
+/// The removal of a guard that waits.
 struct Waiting {
-    change: Change,
+    removal: Removal,
+    /// The routes that must stand unchanged.
+    routes: Vec<Arc<Route>>,
     /// The end of the wait, by both clocks.
     until: (Instant, SystemTime),
+}
+
+enum Removal {
+    /// Nothing of the change is applied. It is kept, and not read again: by then a writer may have begun anew.
+    WholeChange(Box<Change>),
+    /// The change serves, with the guards that it must keep.
+    KeptGuards {
+        /// The notes that were logged when it was applied.
+        notes: Vec<String>,
+        /// The notes that name the removed guards.
+        guard_notes: Vec<String>,
+    },
 }
 
 /// How one attempt to reload ended.
@@ -140,9 +155,7 @@ impl Reloader {
                     continue;
                 }
                 () = sleep_until(waits_until.unwrap_or_else(Instant::now)), if waits_until.is_some() => {
-                    if let Some(waiting) = self.waiting.take() {
-                        self.decide(waiting.change, Cause::DelayOver).await;
-                    }
+                    self.end_wait().await;
                     continue;
                 }
                 () = sleep_until(retry_at.unwrap_or_else(Instant::now)), if retry_at.is_some() => (cause, None),
@@ -261,45 +274,96 @@ impl Reloader {
             }
             let guards =
                 history.removed_guards.load().review(&serving.coverage, &next.coverage, now);
-            (change, keys, guards)
+            let kept = match cause {
+                Cause::Watcher => {
+                    gateway.kept_guards.load().after_change(&serving, &guards.exposed, next)
+                }
+                Cause::Operator | Cause::DelayOver => KeptGuards::default(),
+            };
+            let waits_whole = cause == Cause::Watcher
+                && !guards.exposed.is_empty()
+                && (kept.is_over_limit() || only_removes(&serving, next));
+            (change, keys, guards, kept, waits_whole)
         };
-        let (change, keys, guards) = self.gateway.blocking_pool.run(comparing).await;
+        let (change, keys, guards, kept, waits_whole) =
+            self.gateway.blocking_pool.run(comparing).await;
         match keys.accepted() {
             Err(problems) => self.reject(problems.to_string()),
-            Ok(_) if cause == Cause::Watcher && !guards.exposed.is_empty() => {
-                self.hold_back(change, &guards.exposed)
-            }
-            Ok(notes) => self.apply(change, notes, guards).await,
+            Ok(_) if waits_whole => self.hold_back(change, &kept),
+            Ok(notes) => self.apply(change, notes, guards, kept).await,
         }
     }
 
-    fn hold_back(&mut self, change: Change, exposed: &[GuardedWrites]) -> ReloadReport {
-        // Other watched files, such as a key set, may be rewritten all the time.
-        let routes = &change.generation.policy.routes;
-        let until = match self.waiting.take() {
-            Some(earlier) if earlier.change.generation.policy.routes == *routes => earlier.until,
-            Some(_) | None => (Instant::now() + REMOVAL_DELAY, SystemTime::now() + REMOVAL_DELAY),
+    fn hold_back(&mut self, change: Change, kept: &KeptGuards) -> ReloadReport {
+        let routes = change.generation.policy.routes.clone();
+        let (until, notes) = self.wait(Removal::WholeChange(Box::new(change)), routes, kept);
+        let report = ReloadReport {
+            at: SystemTime::now(),
+            error: None,
+            waits_until: Some(until),
+            generation: self.gateway.generation.load().number,
+            needs_restart: Vec::new(),
+            notes,
         };
-        self.waiting = Some(Waiting { change, until });
-        let lost = |writes: &GuardedWrites| {
-            format!("route `{}`: `{writes}` would lose its guard\n", writes.operation)
-        };
-        let why = format!(
-            "{}The files may be half written, so this change waits until {}. To apply it now, run `oncegate reload`",
-            exposed.iter().map(lost).collect::<String>(),
-            format_time(until.1)
-        );
-        self.gateway.metrics.reloaded("held-back");
-        tracing::warn!(why, "reload waits; the old policies keep serving");
-        self.record_not_applied(why, Some(until.1))
+        self.gateway.remember_reload(report.clone());
+        report
     }
 
-    /// Lets the new generation serve.
+    /// Begins the wait, or continues it. Returns its end, and the notes for the operator.
+    fn wait(
+        &mut self,
+        removal: Removal,
+        routes: Vec<Arc<Route>>,
+        kept: &KeptGuards,
+    ) -> (SystemTime, Vec<String>) {
+        // Other watched files, such as a key set, may be rewritten all the time.
+        let until = match self.waiting.take() {
+            Some(earlier) if earlier.routes == routes => earlier.until,
+            Some(_) | None => (Instant::now() + REMOVAL_DELAY, SystemTime::now() + REMOVAL_DELAY),
+        };
+        let (what, rest) = match removal {
+            Removal::WholeChange(_) => ("change", ""),
+            Removal::KeptGuards { .. } => ("removal", " The rest of the change is applied."),
+        };
+        self.waiting = Some(Waiting { removal, routes, until });
+        let mut notes = notes_on(kept, "would lose its guard");
+        notes.push(format!(
+            "The files may be half written, so this {what} waits until {}.{rest} To end the wait now, run `oncegate reload`",
+            format_time(until.1)
+        ));
+        self.gateway.metrics.reloaded("held-back");
+        tracing::warn!(why = notes.join("\n"), "the removal of a guard waits");
+        (until.1, notes)
+    }
+
+    /// The routes have stood unchanged for [`REMOVAL_DELAY`].
+    async fn end_wait(&mut self) {
+        let Some(Waiting { removal, .. }) = self.waiting.take() else { return };
+        match removal {
+            Removal::WholeChange(change) => drop(self.decide(*change, Cause::DelayOver).await),
+            Removal::KeptGuards { notes, guard_notes } => {
+                self.gateway.kept_guards.store(Arc::default());
+                log_notes(&guard_notes);
+                // A report of failing plugins must stay.
+                if let Some(report) = self.gateway.last_reload().filter(|it| it.error.is_none()) {
+                    let notes = [notes, guard_notes].concat();
+                    self.gateway.remember_reload(ReloadReport {
+                        waits_until: None,
+                        notes,
+                        ..report
+                    });
+                }
+            }
+        }
+    }
+
+    /// Lets the new generation serve. The removal of the guards in `kept` waits.
     async fn apply(
         &mut self,
         change: Change,
         mut notes: Vec<String>,
         guards: GuardReview,
+        kept: KeptGuards,
     ) -> ReloadReport {
         let Change { mut generation, needs_restart, store_note } = change;
         let (number, at) = (generation.number, SystemTime::now());
@@ -307,40 +371,42 @@ impl Reloader {
         generation.since = at;
         generation.inherit_cache(&serving);
         self.gateway.fleet.history.note_replacement(&serving, &generation).await;
-        notes.extend(guards.notes.into_iter().chain(store_note));
-        for note in &notes {
-            tracing::warn!(note, "policy");
-        }
+        notes.extend(store_note);
+        log_notes(&notes);
+        let waits_until = if kept.is_empty() {
+            self.waiting = None;
+            log_notes(&guards.notes);
+            notes.extend(guards.notes);
+            None
+        } else {
+            let removal = Removal::KeptGuards { notes: notes.clone(), guard_notes: guards.notes };
+            let (until, why) = self.wait(removal, generation.policy.routes.clone(), &kept);
+            notes.extend(why);
+            Some(until)
+        };
         tracing::info!(generation = number, ?needs_restart, "policies reloaded");
         if !needs_restart.is_empty() {
             let sections = needs_restart.join(", ");
             tracing::warn!(sections, "changed settings are not in use until a restart");
         }
         // Publish the report first, so that it exists when the new generation is visible.
-        let report = ReloadReport {
-            at,
-            error: None,
-            waits_until: None,
-            generation: number,
-            needs_restart,
-            notes,
-        };
+        let report =
+            ReloadReport { at, error: None, waits_until, generation: number, needs_restart, notes };
         self.gateway.remember_reload(report.clone());
         self.gateway.fleet.history.removed_guards.store(Arc::new(guards.removed));
         let (old, new) = (&serving.policy, &generation.policy);
         if old.routes != new.routes || old.plugins != new.plugins {
             self.gateway.misuse_detector.missed_retries.clear();
         }
-        adopt(&self.gateway.upstream, &generation.policy);
         let generation = Arc::new(generation);
         let running = self.rollback_watch.take();
         self.rollback_watch = Some(RollbackWatch::begin(running, serving, Arc::clone(&generation)));
-        self.gateway.generation.store(generation);
+        self.gateway.switch_to(generation, kept);
         self.gateway.fleet.receipts.policy_changed().await;
         self.gateway.fleet.membership.changed.notify_one();
         self.gateway.metrics.generation.set(number);
         self.gateway.metrics.reloaded("applied");
-        (self.latest, self.waiting) = (number, None);
+        self.latest = number;
         report
     }
 
@@ -359,9 +425,13 @@ impl Reloader {
         // Like a reload, a rollback must not lose keys.
         let comparing = {
             let (serving, good) = (Arc::clone(&serving), Arc::clone(&good));
-            async move { epoch::rollback::review(&serving, &good, SystemTime::now()) }
+            let kept = self.gateway.kept_guards.load_full();
+            async move {
+                (epoch::rollback::review(&serving, &good, SystemTime::now()), kept.needed_by(&good))
+            }
         };
-        let error = match self.gateway.blocking_pool.run(comparing).await.accepted() {
+        let (review, kept) = self.gateway.blocking_pool.run(comparing).await;
+        let error = match review.accepted() {
             Ok(_) => {
                 self.gateway.metrics.generation.set(good.number);
                 self.gateway.metrics.reloaded("taken-back");
@@ -369,8 +439,9 @@ impl Reloader {
                     "generation {} was taken back, generation {} serves again: {why}",
                     serving.number, good.number
                 );
-                adopt(&self.gateway.upstream, &good.policy);
-                self.gateway.generation.store(good);
+                // The change whose removal waits is no longer in force.
+                self.waiting.take_if(|it| matches!(it.removal, Removal::KeptGuards { .. }));
+                self.gateway.switch_to(good, kept);
                 self.gateway.fleet.membership.changed.notify_one();
                 tracing::error!(error, "new policies rolled back");
                 error
@@ -386,7 +457,7 @@ impl Reloader {
                 error
             }
         };
-        self.record_not_applied(error, None);
+        self.record_not_applied(error);
     }
 
     fn watch(&mut self, files: Vec<PathBuf>) {
@@ -404,19 +475,31 @@ impl Reloader {
             error,
             "reload refused; the old policies keep serving"
         );
-        self.record_not_applied(error, None)
+        self.record_not_applied(error)
     }
 
-    fn record_not_applied(&self, error: String, waits_until: Option<SystemTime>) -> ReloadReport {
+    fn record_not_applied(&self, error: String) -> ReloadReport {
         let report = ReloadReport {
             at: SystemTime::now(),
             error: Some(error),
-            waits_until,
+            waits_until: None,
             generation: self.gateway.generation.load().number,
             needs_restart: Vec::new(),
-            notes: Vec::new(),
+            notes: notes_on(&self.gateway.kept_guards.load(), "still has its earlier guard"),
         };
         self.gateway.remember_reload(report.clone());
         report
+    }
+}
+
+/// One line for each kept guard.
+fn notes_on(kept: &KeptGuards, what: &str) -> Vec<String> {
+    let exposed = kept.exposed().into_iter();
+    exposed.map(|writes| format!("route `{}`: `{writes}` {what}", writes.operation)).collect()
+}
+
+fn log_notes(notes: &[String]) {
+    for note in notes {
+        tracing::warn!(note, "policy");
     }
 }

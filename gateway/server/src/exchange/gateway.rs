@@ -33,6 +33,7 @@ use crate::records::metered::MeteredStore;
 use crate::records::overload::Overload;
 use crate::records::waiters::Waiters;
 use crate::rules::generation::Generation;
+use crate::rules::kept_guards::KeptGuards;
 use crate::telemetry::access_log::AccessLog;
 use crate::telemetry::audit::Audit;
 use crate::telemetry::decision::{Decision, DecisionLog};
@@ -47,15 +48,15 @@ use crate::telemetry::traces::Traces;
 pub(crate) struct ReloadReport {
     /// When the reload was attempted.
     pub(crate) at: SystemTime,
-    /// All reasons for a refusal or a wait. `None` if the reload was applied or changed nothing.
+    /// All reasons for a refusal. `None` if the policies were accepted.
     pub(crate) error: Option<String>,
-    /// When a change that is held back will be applied.
+    /// When the guards that it removes stop counting, if that removal waits.
     pub(crate) waits_until: Option<SystemTime>,
     /// The generation that serves after it.
     pub(crate) generation: u64,
     /// The changed sections that need a restart.
     pub(crate) needs_restart: Vec<&'static str>,
-    /// The effects on existing keys.
+    /// The effects on existing keys and guards.
     pub(crate) notes: Vec<String>,
 }
 
@@ -63,6 +64,8 @@ pub(crate) struct ReloadReport {
 pub(crate) struct Gateway {
     pub(crate) store: Arc<MeteredStore>,
     pub(crate) generation: Arc<ArcSwap<Generation>>,
+    /// Changes together with `generation`, by [`Gateway::switch_to`].
+    pub(crate) kept_guards: ArcSwap<KeptGuards>,
     pub(crate) upstream: UpstreamClient,
     pub(crate) metrics: Arc<Metrics>,
     /// Detects retries that do not find their record.
@@ -152,6 +155,7 @@ impl Gateway {
             store: Arc::clone(&handle.store),
             namespace: handle.namespace.clone(),
             generation: Arc::clone(&handle.generation),
+            kept_guards: ArcSwap::default(),
             metrics: Arc::clone(&handle.metrics),
             audit: Arc::clone(&handle.audit),
             waiters: Arc::clone(&handle.waiters),
@@ -187,6 +191,26 @@ impl Gateway {
             recordings: Recordings::default(),
             draining: AtomicBool::new(false),
         }
+    }
+
+    /// The generation that serves a request: the current one, unless the removal of its guard waits.
+    pub(crate) fn generation_for(&self, host: &str, method: &str, path: &str) -> Arc<Generation> {
+        loop {
+            let (serving, kept) = (self.generation.load_full(), self.kept_guards.load());
+            // After a reload between the two loads, `kept` may lack a guard that `serving` lacks too.
+            if Arc::ptr_eq(&serving, &self.generation.load()) {
+                return kept.instead_of(&serving, host, method, path).map_or(serving, Arc::clone);
+            }
+        }
+    }
+
+    /// Lets a generation serve, with the earlier guards that it must keep.
+    pub(crate) fn switch_to(&self, generation: Arc<Generation>, kept: KeptGuards) {
+        adopt(&self.upstream, &generation.policy);
+        // A request may see either generation at this moment, so it gets the kept guards of both.
+        self.kept_guards.store(Arc::new(kept.and(&self.kept_guards.load())));
+        self.generation.store(generation);
+        self.kept_guards.store(Arc::new(kept));
     }
 
     /// Writes a finished request to the access log and the decision log.

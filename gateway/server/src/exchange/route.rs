@@ -58,8 +58,9 @@ pub(super) fn route(
         untrusted_proxy::report(&gateway, &parts.headers, &peer);
         hops::rewrite_forwarding(&mut parts, &peer, &gateway.trusted_proxies);
     }
-    let generation = gateway.generation.load_full();
-    let found = target::find_route(&generation.policy, host.as_deref().unwrap_or(""), &mut parts);
+    let host_name = host.as_deref().unwrap_or("");
+    let generation = gateway.generation_for(host_name, parts.method.as_str(), parts.uri.path());
+    let found = target::find_route(&generation.policy, host_name, &mut parts);
     if let Ok(matched) = &found {
         let route = matched.as_ref().map(|matched| &**matched.route);
         // An unguarded route that lists its methods shows that the operator has thought of them.

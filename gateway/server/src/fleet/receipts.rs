@@ -26,7 +26,6 @@ use super::handle::Handle;
 use crate::base::owner::{self, OperationMark};
 use crate::base::{clock, periodic};
 use crate::records::metadata::Update;
-use crate::rules::generation::Generation;
 
 /// How often a gateway whose policy has receipts looks for the findings of others.
 const READ_EVERY: Duration = Duration::from_secs(2);
@@ -77,11 +76,6 @@ impl ReceiptTrust {
         self.trusted_since(operation).is_none()
     }
 
-    /// Today's policies.
-    pub(crate) fn generation(&self) -> Arc<Generation> {
-        self.handle.generation.load_full()
-    }
-
     /// Whether today's `route` sends a request again that went with a receipt, under this operation and fence.
     pub(crate) fn may_resend(&self, route: &Route, sent_as: &Operation, fence: Fence) -> bool {
         is_after(fence, self.resends_since(route, sent_as))
@@ -89,7 +83,7 @@ impl ReceiptTrust {
 
     /// The same for records. A record does not name its route, so all routes that may find it must agree.
     pub(crate) fn resendable(&self) -> Resendable {
-        let today = self.generation();
+        let today = self.handle.generation.load_full();
         let mut marks = HashMap::new();
         if with_receipts(&today.policy).next().is_some() {
             for route in guarded(&today.policy) {

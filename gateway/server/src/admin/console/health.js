@@ -56,7 +56,7 @@ export function problems(activity, totals, fleet, status) {
   const silent = fleet.data?.gateways.filter((gateway) => gateway.state === "silent") ?? [];
   if (silent.length) say("note", `${plural(silent.length, "gateway")} went silent.`, link("#fleet", "See the fleet"));
   if (status.data?.last_reload?.waits_until) {
-    say("bad", "A saved change would remove a guard.", "The former policies still serve. ", link("#routes", "See which"));
+    say("bad", "A saved change would remove a guard.", "The guard counts until the wait is over. ", link("#routes", "See which"));
   } else if (status.data?.last_reload?.ok === false) {
     say("bad", "The last reload was refused.", "The former policies still serve. ", link("#routes", "See why"));
   }

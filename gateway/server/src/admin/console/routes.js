@@ -75,11 +75,13 @@ function protection(mode, level) {
 
 function lastReload(last, warnings) {
   if (!last) return null;
-  if (!last.ok) {
-    const lead = last.waits_until ? "A saved change would remove a guard." : `The last reload was refused ${relative(last.at)}.`;
+  if (!last.ok || last.waits_until) {
+    const [lead, rest] = last.waits_until
+      ? ["A saved change would remove a guard.", " The guard counts until the wait is over."]
+      : [`The last reload was refused ${relative(last.at)}.`, " The former policies still serve."];
     return notice("bad",
-      el("p", {}, el("strong", {}, lead), " The former policies still serve."),
-      el("pre", {}, last.error));
+      el("p", {}, el("strong", {}, lead), rest),
+      el("pre", {}, [last.error, ...last.notes].filter(Boolean).join("\n")));
   }
   const restart = last.needs_restart.length > 0 && el("p", {}, `These settings need a restart: ${last.needs_restart.join(", ")}.`);
   const notes = last.notes.filter((note) => !warnings.some(({ detail }) => note.endsWith(detail)));

@@ -20,12 +20,12 @@ pub(crate) fn is_sent_again(keyed: &Keyed, fence: Option<Fence>) -> bool {
 pub(super) fn may_resend(request: &Buffered, sent_as: &Operation, fence: Fence) -> bool {
     let Buffered { context, view, .. } = request;
     let trust = &context.gateway.fleet.receipts;
-    let today = trust.generation();
-    if Arc::ptr_eq(&today, &context.generation) {
+    if Arc::ptr_eq(&context.gateway.generation.load(), &context.generation) {
         return trust.may_resend(&context.route, sent_as, fence);
     }
     let authority = view.authority.parse::<Authority>();
     let host = authority.as_ref().map_or("", Authority::host);
+    let today = context.gateway.generation_for(host, &view.method, &view.path);
     let matched = today.policy.route(host, &view.method, &view.path);
     matched.is_some_and(|matched| trust.may_resend(matched.route, sent_as, fence))
 }

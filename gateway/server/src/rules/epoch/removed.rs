@@ -9,6 +9,7 @@ use std::time::{Duration, SystemTime};
 use oncegate_policy::internal::{Coverage, GuardedWrites, Handling};
 
 use super::policy_history::{ACTIVE_WINDOW, Usage};
+use crate::rules::kept_guards::KeptGuards;
 
 /// How long a removed guard is remembered.
 const KEPT_FOR: Duration = Duration::from_secs(24 * 60 * 60);
@@ -63,13 +64,20 @@ impl RemovedGuards {
     }
 
     /// The operation and the text of each warning for `status`. Shadow mode needs none: it is no mistake.
-    pub(crate) fn warnings(&self, serving: &Coverage, now: SystemTime) -> Vec<(String, String)> {
+    pub(crate) fn warnings(
+        &self,
+        serving: &Coverage,
+        kept: &KeptGuards,
+        now: SystemTime,
+    ) -> Vec<(String, String)> {
         let gaps = self.recent(now).flat_map(|(writes, _)| serving.gaps_in(writes));
-        gaps.filter(|(handling, _)| !matches!(handling, Handling::Shadow(_)))
-            .filter_map(|(handling, writes)| {
-                Some((writes.operation.clone(), describe(&writes, handling)?))
-            })
-            .collect()
+        gaps.filter(|(handling, writes)| {
+            !matches!(handling, Handling::Shadow(_)) && !kept.covers(writes)
+        })
+        .filter_map(|(handling, writes)| {
+            Some((writes.operation.clone(), describe(&writes, handling)?))
+        })
+        .collect()
     }
 
     fn recent(&self, now: SystemTime) -> impl Iterator<Item = (&GuardedWrites, SystemTime)> {

@@ -1,0 +1,132 @@
+//! The guards that a saved change has removed, and that still count while the removal waits.
+//!
+//! The rest of such a change applies at once: a guard that moves to a new path must protect it from the first request
+//! on. A write that the new policies would leave unprotected is served by the generation that guarded it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use oncegate_policy::internal::{GuardedWrites, Handling, Route};
+use oncegate_policy::{Mode, SAFE_METHODS};
+
+use super::generation::Generation;
+
+/// How many earlier generations may serve beside the current one. Each is searched for every unguarded write.
+const GENERATIONS_MAX: usize = 8;
+
+/// The earlier generations that still serve some writes, newest first. Usually there is none.
+#[derive(Default)]
+pub(crate) struct KeptGuards(Vec<Kept>);
+
+#[derive(Clone)]
+struct Kept {
+    generation: Arc<Generation>,
+    /// The writes that the current policies would forward without protection. Never empty.
+    exposed: BTreeSet<GuardedWrites>,
+    /// Whether it has no route for some of them, because an earlier change removed that. They still get 404.
+    refuses_some: bool,
+}
+
+impl KeptGuards {
+    /// What must be kept when `next` replaces `serving`, and would expose these writes.
+    pub(crate) fn after_change(
+        &self,
+        serving: &Arc<Generation>,
+        exposed: &[GuardedWrites],
+        next: &Generation,
+    ) -> Self {
+        let newest = Kept::of(serving, exposed.iter().cloned().collect());
+        Self(newest.into_iter().chain(self.needed_by(next).0).collect())
+    }
+
+    /// Those whose writes `next` would forward without protection.
+    pub(crate) fn needed_by(&self, next: &Generation) -> Self {
+        let still_needed = |kept: &Kept| {
+            let lost = kept.generation.coverage.lost_in(&next.coverage);
+            let gaps = lost.iter().chain(&kept.exposed).flat_map(|it| next.coverage.gaps_in(it));
+            let exposed = gaps.filter(|(handling, _)| matches!(handling, Handling::Unguarded(_)));
+            Kept::of(&kept.generation, exposed.map(|(_, writes)| writes).collect())
+        };
+        Self(self.0.iter().filter_map(still_needed).collect())
+    }
+
+    /// These and `others`.
+    pub(crate) fn and(&self, others: &Self) -> Self {
+        Self(self.0.iter().chain(&others.0).cloned().collect())
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn is_over_limit(&self) -> bool {
+        self.0.len() > GENERATIONS_MAX
+    }
+
+    /// The writes that lose their guard when the wait is over.
+    pub(crate) fn exposed(&self) -> BTreeSet<&GuardedWrites> {
+        self.0.iter().flat_map(|kept| &kept.exposed).collect()
+    }
+
+    /// Whether an earlier generation serves these writes, if the current one has no guard for them.
+    pub(crate) fn covers(&self, writes: &GuardedWrites) -> bool {
+        let covers = |kept: &Kept| {
+            kept.exposed.contains(writes) || kept.generation.coverage.gaps_in(writes).is_empty()
+        };
+        self.0.iter().any(covers)
+    }
+
+    /// The earlier generation that serves this request in place of `serving`, if there is one.
+    pub(crate) fn instead_of(
+        &self,
+        serving: &Generation,
+        host: &str,
+        method: &str,
+        path: &str,
+    ) -> Option<&Arc<Generation>> {
+        if self.is_empty() || SAFE_METHODS.contains(&method) {
+            return None;
+        }
+        let matched = serving.policy.resolve(host, method, path).ok()?.matched;
+        if matched.is_some_and(|matched| matched.route.guard.is_some()) {
+            return None;
+        }
+        let takes = |kept: &&Kept| match kept.generation.policy.resolve(host, method, path) {
+            Ok(resolved) => resolved.matched.map_or(kept.refuses_some, |it| is_enforced(it.route)),
+            // The path may be another spelling of a guarded one, so it is refused as before.
+            Err(_) => true,
+        };
+        self.0.iter().find(takes).map(|kept| &kept.generation)
+    }
+}
+
+impl Kept {
+    fn of(generation: &Arc<Generation>, exposed: BTreeSet<GuardedWrites>) -> Option<Self> {
+        let is_refused = |it| generation.coverage.gaps_in(it).contains_key(&Handling::NoRoute);
+        let refuses_some = exposed.iter().any(is_refused);
+        let generation = Arc::clone(generation);
+        (!exposed.is_empty()).then_some(Self { generation, exposed, refuses_some })
+    }
+}
+
+/// Whether `next` only lacks routes or guards of `serving`, as a half-written file does. Then it has nothing that
+/// could apply before the removal.
+pub(crate) fn only_removes(serving: &Generation, next: &Generation) -> bool {
+    let (before, after) = (&serving.policy, &next.policy);
+    let is_left_of = |route: &Route, old: &Route| match route.guard {
+        Some(_) => route == old,
+        None => route.matcher == old.matcher && route.upstream == old.upstream,
+    };
+    let has_same_code = |name: &str| {
+        let [old, new] = [serving, next].map(|it| it.plugin(name).map(|it| it.digest_hex()));
+        old == new
+    };
+    after.routes.iter().all(|route| before.routes.iter().any(|old| is_left_of(route, old)))
+        && after.auths.iter().all(|(name, auth)| before.auths.get(name) == Some(auth))
+        && (after.plugins.iter())
+            .all(|(name, plugin)| before.plugins.get(name) == Some(plugin) && has_same_code(name))
+}
+
+fn is_enforced(route: &Route) -> bool {
+    route.guard.as_ref().is_some_and(|guard| guard.mode == Mode::Enforce)
+}
