@@ -31,7 +31,11 @@ pub async fn run(release: &Release, score: &mut Score) {
             for (first, last) in ways {
                 let by_content = Request::post(PAYMENTS).json(&format!("[{first},{last}]"));
                 let with_key = by_content.clone().key(format!("{first}-{last}"));
-                for (key, request) in [("sent key", with_key), ("content", by_content)] {
+                let by_order =
+                    Request::post(PAYMENTS).json(&format!(r#"{{"order":"{first}-{last}"}}"#));
+                for (key, request) in
+                    [("sent key", with_key), ("content", by_content), ("order number", by_order)]
+                {
                     let owed = shop.orders() + usize::from(turn == first);
                     let mut is_answered = true;
                     if turn < last {
@@ -59,12 +63,13 @@ pub async fn run(release: &Release, score: &mut Score) {
 /// The retention is short, so that a receipt that is taken for that of an earlier order gives a second one.
 fn policy(upstream: &Upstream) -> Policy {
     let route = Route::guarded(OPERATION, PAYMENTS)
-        .set("key", "[\"client-key\", \"body\"]")
+        .set("key", "[\"client-key\", \"order\", \"body\"]")
         .set("retention", "\"1s\"")
         .set("keep_unknown", "\"1h\"")
         .set("receipts", "true");
     Policy::with(upstream)
         .section("edition = 2")
+        .plugin("order", "builtin:json-fields", r#"{ fields = ["/order"] }"#)
         .fingerprint("body", &["path", "body"])
         .route(route)
 }
