@@ -12,7 +12,7 @@ use oncegate_policy::Meaning;
 use super::answer::settle::{self, Disposition, UpstreamAnswer};
 use super::answer::stored_answer::to_stored;
 use super::execution::labelling::label_of;
-use super::execution::permit::{Dispatched, WriteResult};
+use super::execution::permit::{ClaimedRecord, Dispatched, WriteResult};
 use super::execution::repeats::{self, Delivery};
 use super::execution::stage::{CallOutcome, Called, Keyed, Recorded, ReplyContent};
 use super::request::context::Context;
@@ -23,6 +23,16 @@ use crate::base::outcome::Outcome;
 use crate::base::problem::Problem;
 use crate::telemetry::metrics::Violation;
 use crate::telemetry::traces::Trace;
+
+/// How a request has ended, after its record was written.
+struct Ended<'a> {
+    outcome: Outcome,
+    /// The upstream's response, if the client gets it.
+    head: Option<&'a Parts>,
+    /// For how long that response is stored.
+    kept_for: Option<Duration>,
+    has_client: bool,
+}
 
 /// Finishes or releases the permit, as the outcome of the call requires.
 pub(crate) fn record(called: Called) -> impl Future<Output = Recorded> {
@@ -73,42 +83,48 @@ pub(crate) async fn record_for(called: Called, has_client: bool) -> Recorded {
             finish(&keyed, permit, disposition, stored, (head, Body::empty()), has_client).await
         }
     };
-    let is_final = matches!(recorded.outcome, Outcome::Fresh | Outcome::NotStored);
-    if let Some(write) = &keyed.watched
-        && (is_final || recorded.outcome == Outcome::Unknown)
-    {
-        let answer = match &recorded.content {
-            ReplyContent::Answer(head, _) => Some(&**head),
-            ReplyContent::Problem(_) => None,
-        };
-        write.ended(&recorded.context, &keyed.buffered.parts, answer);
-    }
-    // `finish` has noted a final answer without a client.
-    if keyed.deliveries.is_some()
-        && ((is_final && has_client) || recorded.outcome == Outcome::Unknown)
-        && let Some(claimed) = claims.first()
-    {
-        let delivery = recorded.kept_for.map_or(Delivery::None, Delivery::Now);
-        Box::pin(repeats::note_execution(&keyed, &claimed.claim.owner, delivery)).await;
-    }
-    if let (Outcome::Fresh, ReplyContent::Answer(head, _)) = (recorded.outcome, &recorded.content)
-        && let Some(claimed) = claims.first()
-    {
-        probe::answered(&keyed, head.status.as_u16(), claimed.claim.fence);
-    }
-    if recorded.outcome == Outcome::Unknown {
-        for claimed in &claims {
-            // Log the whole identity: an operator needs it to resolve the key.
-            tracing::warn!(
-                identity = claimed.identity.to_hex(),
-                operation = %recorded.context.operation(),
-                fence = claimed.claim.fence.0,
-                "execution with an unknown outcome"
-            );
-            probe::became_unknown(&keyed, claimed.identity, claimed.claim.fence);
-        }
-    }
+    let head = match &recorded.content {
+        ReplyContent::Answer(head, _) => Some(&**head),
+        ReplyContent::Problem(_) => None,
+    };
+    let ended = Ended { outcome: recorded.outcome, head, kept_for: recorded.kept_for, has_client };
+    after_execution(&keyed, &claims, ended).await;
     recorded
+}
+
+/// Tells everything that follows executions about this one: the detector of missed retries, the caller's
+/// deliveries, and the probes. A request whose key was released has not been executed.
+async fn after_execution(keyed: &Keyed, claims: &[ClaimedRecord], ended: Ended<'_>) {
+    let Ended { outcome, head, kept_for, has_client } = ended;
+    let is_unknown = outcome == Outcome::Unknown;
+    if !is_unknown && !matches!(outcome, Outcome::Fresh | Outcome::NotStored) {
+        return;
+    }
+    if let Some(write) = &keyed.watched {
+        write.ended(&keyed.buffered.context, &keyed.buffered.parts, head);
+    }
+    let Some(first) = claims.first() else { return };
+    // A final response without a client was noted before it was stored. See `keep_undelivered`.
+    if keyed.deliveries.is_some() && (has_client || is_unknown) {
+        let delivery = kept_for.map_or(Delivery::None, Delivery::Now);
+        Box::pin(repeats::note_execution(keyed, &first.claim.owner, delivery)).await;
+    }
+    if is_unknown {
+        claims.iter().for_each(|claimed| report_unknown(keyed, claimed));
+    } else if let (Outcome::Fresh, Some(head)) = (outcome, head) {
+        probe::answered(keyed, head.status.as_u16(), first.claim.fence);
+    }
+}
+
+fn report_unknown(keyed: &Keyed, claimed: &ClaimedRecord) {
+    // Log the whole identity: an operator needs it to resolve the key.
+    tracing::warn!(
+        identity = claimed.identity.to_hex(),
+        operation = %keyed.buffered.context.operation(),
+        fence = claimed.claim.fence.0,
+        "execution with an unknown outcome"
+    );
+    probe::became_unknown(keyed, claimed.identity, claimed.claim.fence);
 }
 
 /// Decides what the answer means, and renews the lease if that may take time. Also returns the answer to
@@ -125,7 +141,9 @@ async fn settle(
         false => settling.await,
     };
     let disposition = receipts::disposition(keyed, permit, answer, disposition).await;
-    // A confirmed stream lacks the answer to this call only because it has the id of an earlier one.
+    // A stream that never answers this call is not stored, because its replay would leave a retry waiting. But
+    // an upstream with receipts may have repeated the stream of an earlier attempt. Its result then only has
+    // that attempt's JSON-RPC id, which a replay replaces.
     let is_unanswered = disposition.finding == Finding::Unanswered
         && !receipts::may_be_found(keyed, permit, &answer.head.headers, Some(disposition.finding));
     let stored = match answer.body {

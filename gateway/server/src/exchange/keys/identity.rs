@@ -23,6 +23,8 @@ pub(crate) use self::derivation::{
     Derivation, DerivationError, DerivationSettings, PluginOutput, derivation_of, retention_of,
 };
 pub(crate) use self::fingerprint_parts::compared_parts;
-pub(crate) use self::plugins::{NoKey, PluginCall, run_plugins, run_plugins_and_record};
+pub(crate) use self::plugins::{
+    NoKey, PluginCall, is_transient, run_plugins, run_plugins_and_record,
+};
 pub(crate) use self::reads::is_read;
 pub(crate) use self::scope::{lacks_scope, scope_of};

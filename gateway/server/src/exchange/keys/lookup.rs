@@ -6,7 +6,7 @@
 //! | what differs | when | listed in |
 //! |---|---|---|
 //! | the route's key rule | during its `overlap` | [`outputs`] |
-//! | the plugins' output | a plugin names an earlier one, has got an [`optional_scope`], or a release had another ([`superseded`]) | [`outputs`] |
+//! | the plugins' output | a plugin names an earlier one, has got an [`optional_scope`], or a release had another | [`outputs`], [`earlier_releases`] |
 //! | the caller's tenant | the authenticator had fewer entries in `tenant` | [`tenants`] |
 //! | the secret | `secrets.fingerprint_former` is set | [`candidates`] |
 //! | the release that read the request | always | [`releases`] |
@@ -24,6 +24,7 @@
 mod by_key;
 mod candidates;
 pub(crate) mod conflict;
+mod earlier_releases;
 mod optional_scope;
 mod outputs;
 mod plan;
@@ -49,7 +50,7 @@ use self::outputs::Purpose;
 #[cfg(test)]
 pub(crate) use self::plan::Access;
 pub(crate) use self::plan::{Plan, PlannedRecord, Receipt};
-use super::identity::{NoKey, run_plugins_and_record};
+use super::identity::{NoKey, is_transient, run_plugins_and_record};
 use crate::base::blocking_pool::may_be_large;
 use crate::base::pass_reason::PassReason;
 use crate::base::problem::Problem;
@@ -168,7 +169,7 @@ async fn all_fingerprints(input: Input<'_>) -> Result<Vec<(Identity, Fingerprint
         let output = purpose.run(input.context, input.context.rule().plugins, view).await;
         match outputs::all(input, output, purpose).await {
             Ok(outputs) => candidates::add_fingerprints(input.context, &outputs, &mut all),
-            Err(NoKey::Failed(problem)) if outputs::is_transient(&problem) => {
+            Err(NoKey::Failed(problem)) if is_transient(&problem) => {
                 return Err(problem);
             }
             Err(_) => {}

@@ -29,6 +29,11 @@ pub(crate) enum NoKey {
     Failed(Problem),
 }
 
+/// Whether a retry may not have this failure of a plugin.
+pub(crate) fn is_transient(problem: &Problem) -> bool {
+    matches!(problem, Problem::Overloaded) || problem.reason() == DeriveError::TimedOut.code()
+}
+
 /// One finished plugin call.
 pub(crate) struct PluginCall<'a> {
     pub(crate) plugin: &'a str,

@@ -8,6 +8,9 @@
 //! [superseded](super::superseded) record. Always doing that would store each answer twice, and take the key from
 //! the request without an account.
 
+use oncegate_policy::internal::KeyRule;
+
+use super::rule_output::{RuleOutput, Source};
 use crate::exchange::keys::identity::PluginOutput;
 use crate::exchange::request::context::Context;
 
@@ -17,21 +20,25 @@ pub(super) fn is_set(context: &Context, plugins: &[String], output: &PluginOutpu
 }
 
 /// The output that gives the common identity, if the request has an optional part.
-pub(super) fn common_output(
+pub(super) fn common_output<'a>(
     context: &Context,
-    plugins: &[String],
+    rule: KeyRule<'a>,
     own: &PluginOutput,
-) -> Option<PluginOutput> {
-    let properties = context.generation.policy.properties_of(&plugins[own.plugin]);
+) -> Option<RuleOutput<'a>> {
+    let properties = context.generation.policy.properties_of(&rule.plugins[own.plugin]);
     let required = properties.optional_scope.as_ref()?.required_parts;
     let optional = own.tracking.scope.len().checked_sub(required).filter(|count| *count > 0)?;
     let mut output = own.clone();
     output.tracking.scope.drain(..optional);
-    Some(output)
+    let source = match may_be_missing_elsewhere(context) {
+        true => Source::Superseded,
+        false => Source::WithoutOptionalScope,
+    };
+    Some(RuleOutput { rule, output, source })
 }
 
 /// Whether a gateway without the setting may be serving.
-pub(super) fn may_be_missing_elsewhere(context: &Context) -> bool {
+fn may_be_missing_elsewhere(context: &Context) -> bool {
     let fleet = context.gateway.fleet.membership.snapshot.load();
     fleet.differences.iter().any(|difference| difference.can_run_twice)
 }

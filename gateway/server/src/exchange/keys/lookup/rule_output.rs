@@ -27,3 +27,19 @@ pub(super) enum Source {
     /// The current plugins, for the caller as an earlier setting `tenant` saw it. See [`super::tenants`].
     EarlierTenant,
 }
+
+impl<'a> RuleOutput<'a> {
+    /// This output, and after it the one that its plugin reports as its earlier output.
+    pub(super) fn with_alternative(
+        rule: KeyRule<'a>,
+        mut output: PluginOutput,
+        source: Source,
+    ) -> impl Iterator<Item = Self> {
+        let earlier = output.tracking.other.take().map(|tracking| Self {
+            rule,
+            output: PluginOutput { tracking: *tracking, ..output.clone() },
+            source: Source::Alternative,
+        });
+        std::iter::once(Self { rule, output, source }).chain(earlier)
+    }
+}

@@ -1,0 +1,104 @@
+//! The plugin outputs with which earlier releases have stored a request. Today's rule needs none of this.
+//!
+//! 0.2.0 and 0.3.0 read some bodies in another way ([`superseded`]). 0.1.0 had other versions of some built-in
+//! plugins, and gave plugins a compressed body as it was sent.
+
+use std::sync::Arc;
+
+use http::header::CONTENT_ENCODING;
+use oncegate_plugin_host as plugin_host;
+use oncegate_policy::internal::KeyRule;
+
+use super::rule_output::{RuleOutput, Source};
+use super::superseded;
+use crate::exchange::keys::identity::{Compat, NoKey, PluginOutput, is_transient, run_plugins};
+use crate::exchange::request::context::Context;
+
+/// What today's plugins make of a request under one rule.
+pub(super) struct Today<'a> {
+    pub(super) rule: KeyRule<'a>,
+    /// Empty if they find no key.
+    pub(super) outputs: Vec<RuleOutput<'a>>,
+    /// The plugins that have run.
+    pub(super) called: &'a [String],
+    /// Whether one of them lets the request pass unprotected.
+    pub(super) is_bypassed: bool,
+}
+
+/// Returns today's outputs, and after them those of each release that differs.
+pub(super) async fn add_outputs<'a>(
+    context: &Context,
+    view: &Arc<plugin_host::Request>,
+    today: Today<'a>,
+) -> Result<Vec<RuleOutput<'a>>, NoKey> {
+    let Today { rule, mut outputs, mut called, is_bypassed } = today;
+    let mut view = Arc::clone(view);
+    for release in Compat::SUPERSEDED {
+        let listed = outputs.iter().map(|listed| &listed.output);
+        let Some(earlier) = superseded::view_if_different(release, context, called, &view, listed)
+        else {
+            continue;
+        };
+        view = Arc::new(earlier);
+        // If only this release finds a key, no other record could supersede this one.
+        let source = if outputs.is_empty() { Source::Plugins } else { Source::Superseded };
+        if let Some(output) = run(context, rule, &view, release).await? {
+            outputs.extend(RuleOutput::with_alternative(rule, output, source));
+        }
+        // The earlier plugins may have gone further down the list.
+        called = rule.plugins;
+    }
+    if differs_in_0_1(context, called, &view)
+        && let Some(output) = run(context, rule, &view, Compat::WITH_FROZEN_PLUGINS).await?
+    {
+        // A built-in plugin that bypasses such requests only since 0.1.0 must not hide the client's
+        // key.
+        let is_hidden = is_bypassed && !output.is_derived() && has_frozen(context, called);
+        let source = if is_hidden { Source::Plugins } else { Source::Frozen };
+        outputs.push(RuleOutput { rule, output, source });
+    }
+    Ok(outputs)
+}
+
+/// Whether [`add_outputs`] may add anything to this one output. It runs no plugin.
+pub(super) fn may_differ(
+    context: &Context,
+    called: &[String],
+    view: &Arc<plugin_host::Request>,
+    output: &PluginOutput,
+) -> bool {
+    let is_misread = |release| {
+        superseded::view_if_different(release, context, called, view, [output].into_iter())
+            .is_some()
+    };
+    differs_in_0_1(context, called, view) || Compat::SUPERSEDED.into_iter().any(is_misread)
+}
+
+/// Runs the plugins as `release` does. `None` if it finds no key, and so has no record.
+async fn run(
+    context: &Context,
+    rule: KeyRule<'_>,
+    view: &Arc<plugin_host::Request>,
+    release: Compat,
+) -> Result<Option<PluginOutput>, NoKey> {
+    match run_plugins(&context.generation, context.guard(), rule.plugins, view, release, |_| {})
+        .await
+    {
+        Ok(output) => Ok(Some(output)),
+        Err(NoKey::Failed(problem)) if is_transient(&problem) => Err(NoKey::Failed(problem)),
+        Err(_) => Ok(None),
+    }
+}
+
+/// Whether 0.1.0 ran another component for one of these plugins, or passed it another body.
+fn differs_in_0_1(context: &Context, plugins: &[String], view: &plugin_host::Request) -> bool {
+    let decodes = |name: &String| {
+        context.generation.plugin(name).is_some_and(|plugin| plugin.manifest().wants_decoded_body())
+    };
+    has_frozen(context, plugins)
+        || view.headers.contains_key(CONTENT_ENCODING) && plugins.iter().any(decodes)
+}
+
+fn has_frozen(context: &Context, plugins: &[String]) -> bool {
+    plugins.iter().any(|name| context.generation.frozen_plugin(name).is_some())
+}
