@@ -8,7 +8,7 @@
 //! | step | route setting | listener setting |
 //! |---|---|---|
 //! | 1. declare the field | `document/route.rs` | `document/settings.rs` |
-//! | 2. add it to the runtime struct | `Guard` in `guard.rs` | `Listener` in `settings.rs` |
+//! | 2. add it to the runtime struct | `Guard` in `routes/guard.rs` | `Listener` in `process/sections.rs` |
 //! | 3. copy and cross-check it | `validate/guard.rs` | `validate/listener.rs` |
 //! | 4. use it | `gateway/server/src/exchange/` | `Limits` and its constructors in `gateway/http/src/listener/server.rs` |
 //! | 5. test it, in `gateway/policy/tests/policy/` | `routes.rs` | `settings.rs` |
@@ -17,7 +17,7 @@
 //! and add a line to `CHANGELOG.md`. `keep_undelivered` and `idle_timeout` are examples to search for.
 //! [`table!`] explains the syntax of step 1.
 //!
-//! - The default must keep the behaviour of existing policies. `edition.rs` can give new policies
+//! - The default must keep the behaviour of existing policies. `values/edition.rs` can give new policies
 //!   a better one.
 //! - Some files in `gateway/policy/tests/invalid/` list all keys of a table. The tests in
 //!   `examples.rs` say how to update them.
@@ -25,8 +25,9 @@
 //!   `[recording]` and `[plugin_downloads]`, changing it needs a restart.
 //! - A route setting that also applies without `key` is copied in `validate/route.rs`. Add it to
 //!   `UNGUARDED_KEYS` there.
-//! - The compiler asks for a new field of `Guard` in `profile.rs` and in `released/guard.rs`.
-//! - `Upstream` is in `upstream_settings.rs`. A new field is also needed in `profile.rs` and in `released/upstream.rs`.
+//! - The compiler asks for a new field of `Guard` in `routes/profile.rs` and in `released/guard.rs`.
+//! - `Upstream` is in `definitions/upstream.rs`. A new field is also needed in `routes/profile.rs` and in
+//!   `released/upstream.rs`.
 //! - A setting that changes identities or fingerprints must be part of `KeyRule`, of `overlap` and
 //!   of the server's epoch. Otherwise a retry after a reload runs again.
 //! - If running gateways differ in a route setting, that is an alert that a key can run twice. List a
@@ -60,8 +61,8 @@ use settings::{
 };
 use upstream::UpstreamDocument;
 
-use crate::edition::{self, Edition};
-use crate::settings::Secrets;
+use crate::process::sections::Secrets;
+use crate::values::edition::{self, Edition};
 
 table! {
     /// A whole file.

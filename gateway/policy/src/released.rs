@@ -1,8 +1,9 @@
-//! The exported types that the product has outgrown, and the functions that return them.
+//! Every name that a release has exported, at its released path. The product imports nothing from here.
 //!
-//! A released struct cannot gain a field, and a released enum cannot gain a variant. So the product has its
-//! own types, in `internal`, and uses nothing from here. A released function converts its result, and refuses
-//! a policy that the result cannot express. `From` converts back, for the released functions of other crates.
+//! Most names are the product's own types. Some are types that the product has outgrown, because a released
+//! struct cannot gain a field, and a released enum cannot gain a variant. A released function converts its result
+//! to those, and refuses a policy that the result cannot express. `From` converts back, for the released
+//! functions of other crates.
 
 #![allow(deprecated, reason = "the released types are made here")]
 
@@ -19,14 +20,66 @@ macro_rules! common_fields {
     };
 }
 
-pub(crate) mod auth;
-pub(crate) mod functions;
+pub mod auth;
+mod deprecated;
+mod functions;
 mod guard;
 mod key_rule;
 pub mod load;
-pub(crate) mod plugin;
+mod modules;
+mod plugin;
 pub mod policy;
-pub(crate) mod routes;
+mod routes;
 mod scope;
-pub(crate) mod settings;
-pub(crate) mod upstream;
+pub mod settings;
+pub mod starter;
+pub mod upstream;
+
+pub use oncegate_config::error::{PROBLEMS_SHOWN, Problem, Problems, Warning};
+pub use oncegate_config::layers::Environment;
+pub use oncegate_config::secret::Secret;
+pub use oncegate_core::{Meaning, OnUnknown, Operation};
+
+pub use self::auth::{AuthMethod, Authenticator};
+pub use self::deprecated::{
+    Asking, Counts, Loaded, Matched, ProblemPages, Proof, Tls, question_failed, requests,
+};
+pub use self::functions::{
+    LoadedConfig, load, load_policy_set, quick, quick_with_edition, quick_with_limits,
+    store_section,
+};
+pub use self::modules::{address, headers, matcher, path, probe, settle, watch};
+pub use self::plugin::reads_webhook_ids;
+pub use self::policy::{
+    BUILTINS, Component, FingerprintMode, FingerprintRule, FormerComponent, FormerVersion, Guard,
+    InFlight, JsonPointer, KeyRule, MatchedRoute, MissingKey, Mode, OldKeys, OldRuleUse,
+    OnPluginError, OnStoreError, Overlap, PluginSpec, PolicySet, Route, SAFE_METHODS, ScopeSource,
+};
+pub use self::routes::ResolvedPath;
+pub use self::settings::{Settings, StoreUrl};
+pub use self::upstream::Upstream;
+pub use crate::definitions::{
+    Balance, CaFile, Endpoint, HealthCheck, Protocol, SignatureScheme, UpstreamTls, Verify,
+};
+pub use crate::document::{reference, schema};
+pub use crate::loading::{AdminApi, Quick, QuickLimits, Source, Watcher, admin_address, admin_api};
+pub use crate::matching::{
+    AmbiguousPaths, PathError, PathPattern, RouteIndex, RouteMatch, Segment, canonical,
+};
+pub use crate::process::{
+    AccessLogFormat, Confidential, ControlGroup, PluginCache, ProblemSettings, Recordable,
+    Recording, Sealing,
+};
+pub use crate::responses::{
+    ClientStreams, Contract, Delivery, Evidence, OnDisconnect, ProblemForm, ProblemPart,
+    ProblemTemplate, RELEASED_BY_DEFAULT, ROUTE_REFUSALS, RefusalRule, RpcStatus, SettleTable,
+    StatusPattern, StreamSettings, StreamedAnswers, UNROUTED_REFUSALS,
+};
+pub use crate::routes::{
+    Exception, PathRefusal, Piece, Probe, ProbeAnswer, ProbeHeader, ProbeRule, ProbeRules,
+    ProbeSource, ProbeValue, Template, is_probe_failure,
+};
+pub use crate::values::{
+    Edition, EditionDefault, Editions, HeaderPattern, OTHER_SAFE_METHODS, REPLAY_DROP_DEFAULT,
+    ReplayDrop, method_is_ambiguous,
+};

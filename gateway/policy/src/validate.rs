@@ -10,12 +10,12 @@ use oncegate_config::error::Place;
 use oncegate_config::name::check_name;
 use oncegate_config::reader::{Field, Named, Report};
 
-use crate::authenticator::Authenticator;
+use crate::definitions::authenticator::Authenticator;
+use crate::definitions::plugin::PluginSpec;
+use crate::definitions::upstream::Upstream;
 use crate::document::FileDocument;
-use crate::plugin::PluginSpec;
-use crate::policy_set::Route;
-use crate::settings::Secrets;
-use crate::upstream_settings::Upstream;
+use crate::process::sections::Secrets;
+use crate::routes::policy_set::Route;
 
 mod auth;
 mod contract;

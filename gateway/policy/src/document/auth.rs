@@ -8,10 +8,10 @@ use oncegate_config::reader::{List, Node, Read};
 use oncegate_config::scalar::{OneOrMore, parsed};
 use oncegate_config::table::table;
 
-use crate::auth::{CertificateName, JwtAlgorithm};
-use crate::headers::Header;
-use crate::json::JsonPointer;
-use crate::tenant::TenantField;
+use crate::definitions::credentials::{CertificateName, JwtAlgorithm};
+use crate::definitions::tenant::TenantField;
+use crate::values::headers::Header;
+use crate::values::json::JsonPointer;
 
 table! {
     /// `[auth.NAME]`: one of these

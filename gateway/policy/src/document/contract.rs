@@ -9,8 +9,10 @@ use oncegate_config::table::table;
 use oncegate_config::wording::unknown;
 use serde_json::json;
 
-use crate::contract::{PRESETS, ROUTE_REFUSALS, RefusalRule, RefusalSelector, UNROUTED_REFUSALS};
-use crate::headers::Header;
+use crate::responses::contract::{
+    PRESETS, ROUTE_REFUSALS, RefusalRule, RefusalSelector, UNROUTED_REFUSALS,
+};
+use crate::values::headers::Header;
 
 /// The most headers in `echo`, and in the `headers` of one refusal.
 pub(crate) const HEADERS_MAX: usize = 32;

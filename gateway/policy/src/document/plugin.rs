@@ -7,8 +7,8 @@ use oncegate_config::form::Form;
 use oncegate_config::reader::{List, Node, Read};
 use oncegate_config::table::table;
 
-use crate::json::JsonText;
-use crate::plugin::{Component, FormerComponent, Sha256, Wasi};
+use crate::definitions::plugin::{Component, FormerComponent, Sha256, Wasi};
+use crate::values::json::JsonText;
 
 table! {
     /// `[plugin.NAME]`

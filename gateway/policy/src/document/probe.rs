@@ -9,12 +9,12 @@ use oncegate_config::scalar::{OneOrMore, parsed};
 use oncegate_config::table::table;
 use serde_json::json;
 
-use crate::json::{JsonPointer, JsonScalar};
-use crate::method::Method;
-use crate::path;
-use crate::probe::ProbeAnswer;
-use crate::settle::StatusPattern;
-use crate::template::{Piece, Template};
+use crate::matching::path;
+use crate::responses::settle::StatusPattern;
+use crate::routes::probe::ProbeAnswer;
+use crate::routes::template::{Piece, Template};
+use crate::values::json::{JsonPointer, JsonScalar};
+use crate::values::method::Method;
 
 table! {
     /// `[route.probe]`

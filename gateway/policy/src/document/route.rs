@@ -15,17 +15,17 @@ use serde_json::json;
 
 use crate::document::contract::ContractField;
 use crate::document::probe::ProbeDocument;
-use crate::guard::{InFlight, MissingKey, Mode, OnPluginError, OnStoreError};
-use crate::headers::{CookieName, Header, HeaderPattern};
-use crate::host::Host;
-use crate::json::JsonPointer;
-use crate::keep_unknown::KeepUnknown;
-use crate::method::Method;
-use crate::path::AmbiguousPaths;
-use crate::pattern::PathPattern;
-use crate::problem_form::ProblemForm;
-use crate::settle::StatusEntry;
-use crate::stream::StreamDocument;
+use crate::matching::path::AmbiguousPaths;
+use crate::matching::pattern::PathPattern;
+use crate::responses::problem_form::ProblemForm;
+use crate::responses::settle::StatusEntry;
+use crate::responses::stream::StreamDocument;
+use crate::routes::guard::{InFlight, MissingKey, Mode, OnPluginError, OnStoreError};
+use crate::routes::keep_unknown::KeepUnknown;
+use crate::values::headers::{CookieName, Header, HeaderPattern};
+use crate::values::host::Host;
+use crate::values::json::JsonPointer;
+use crate::values::method::Method;
 
 table! {
     /// `[[route]]`

@@ -12,10 +12,10 @@ use oncegate_config::secret::{LongSecret, Secret};
 use oncegate_config::size::Size;
 use oncegate_config::table::table;
 
-use crate::problem_form::ProblemForm;
-use crate::recording::{Confidential, Recordable};
-use crate::settings::{AccessLogFormat, ClientCertificate};
-use crate::store_url::StoreAddress;
+use crate::process::recording::{Confidential, Recordable};
+use crate::process::sections::{AccessLogFormat, ClientCertificate};
+use crate::process::store_url::StoreAddress;
+use crate::responses::problem_form::ProblemForm;
 
 table! {
     /// `[listener]`

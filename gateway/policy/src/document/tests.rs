@@ -29,8 +29,8 @@ use super::settings::{
 };
 use super::upstream::{HealthDocument, UpstreamDocument};
 use super::{FileDocument, SECTIONS};
-use crate::problem_form::ProblemTemplateDocument;
-use crate::settings::Secrets;
+use crate::process::sections::Secrets;
+use crate::responses::problem_form::ProblemTemplateDocument;
 
 /// Sample values of every type: common, unusual but valid, and invalid.
 fn values() -> Vec<Value> {
@@ -295,7 +295,7 @@ fn compare_all(values: &[Value]) -> usize {
         compare::<VerifyDocument>,
         compare::<RouteDocument>,
         compare::<AfterRetentionDocument>,
-        compare::<crate::stream::StreamDocument>,
+        compare::<crate::responses::stream::StreamDocument>,
         compare::<MatchDocument>,
         compare::<FingerprintDocument>,
         compare::<ScopeDocument>,

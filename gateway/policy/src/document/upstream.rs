@@ -6,8 +6,8 @@ use ipnet::IpNet;
 use oncegate_config::reader::{At, List};
 use oncegate_config::table::table;
 
-use crate::host::{Authority, Host};
-use crate::upstream::{Balance, Endpoint, HealthPath, Protocol};
+use crate::definitions::endpoint::{Balance, Endpoint, HealthPath, Protocol};
+use crate::values::host::{Authority, Host};
 
 table! {
     /// `[upstream.NAME]`

@@ -4,13 +4,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use super::deprecated::Proof;
 use super::upstream::Upstream;
-use crate::auth::{ApiKeys, CertificateName, JwtAlgorithm};
-use crate::authenticator::{
+use crate::definitions::authenticator::{
     self as own, Authenticator as OwnAuthenticator, ForwardAuth as OwnForwardAuth, Jwt as OwnJwt,
     PrincipalSource,
 };
-use crate::upstream_settings::Upstream as OwnUpstream;
+pub use crate::definitions::credentials::{ApiKeys, CertificateName, JwtAlgorithm};
+use crate::definitions::upstream::Upstream as OwnUpstream;
 
 /// A named authenticator, `[auth.NAME]`.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,9 +7,9 @@ use oncegate_config::layers::Environment;
 
 use super::routes::PolicySet;
 use super::settings::{Settings, Store};
-use crate::edition::Edition;
-use crate::loader::{self, Source};
-use crate::quick::{Quick, QuickLimits};
+use crate::loading::loader::{self, Source};
+use crate::loading::quick::{Quick, QuickLimits};
+use crate::values::edition::Edition;
 
 /// Everything a gateway needs to start.
 #[derive(Debug)]
@@ -51,7 +51,7 @@ pub fn load_policy_set(path: &Path) -> Result<PolicySet, Problems> {
 
 /// The store that a gateway with these files and this environment uses. Other sections are not checked.
 pub fn store_section(files: Option<&Path>, env: &Environment) -> Result<Store, Problems> {
-    Store::of(&crate::store_section::store_section(files, env)?)
+    Store::of(&crate::loading::store_section::store_section(files, env)?)
 }
 
 /// The policy of `serve --upstream`. Environment variables override its settings.
@@ -75,5 +75,5 @@ pub fn quick_with_limits(
     limits: &QuickLimits,
     env: &Environment,
 ) -> Result<LoadedConfig, Problems> {
-    crate::quick::quick(quick, edition, limits, env).and_then(LoadedConfig::of)
+    crate::loading::quick::quick(quick, edition, limits, env).and_then(LoadedConfig::of)
 }

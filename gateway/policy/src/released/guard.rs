@@ -7,11 +7,13 @@ use oncegate_core::OnUnknown;
 
 use super::key_rule::{FingerprintRule, Overlap};
 use super::scope::ScopeSource;
-use crate::guard::{Guard as OwnGuard, InFlight, MissingKey, Mode, OnPluginError, OnStoreError};
-use crate::headers::ReplayDrop;
-use crate::probe::Probe;
-use crate::settle::SettleTable;
-use crate::stream::StreamSettings;
+use crate::responses::settle::SettleTable;
+use crate::responses::stream::StreamSettings;
+use crate::routes::guard::{
+    Guard as OwnGuard, InFlight, MissingKey, Mode, OnPluginError, OnStoreError,
+};
+use crate::routes::probe::Probe;
+use crate::values::headers::ReplayDrop;
 
 /// The validated settings of a route that has `key`.
 #[derive(Debug, PartialEq, Eq)]

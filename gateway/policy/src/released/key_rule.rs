@@ -5,9 +5,9 @@ use std::time::SystemTime;
 use oncegate_core::Operation;
 
 use super::scope::ScopeSource;
-use crate::comparison::BodyComparison;
-use crate::json::JsonPointer;
-use crate::key_rule::{self as own, OldKeys as OwnOldKeys};
+use crate::routes::comparison::BodyComparison;
+use crate::routes::key_rule::{self as own, OldKeys as OwnOldKeys};
+use crate::values::json::JsonPointer;
 
 /// The settings that determine the identity and fingerprint of a request. Two routes with equal
 /// rules and equal plugins find each other's records.

@@ -3,5 +3,5 @@
 pub use oncegate_config::files::{FILE_BYTES_MAX, FILES_MAX};
 
 pub use super::functions::{LoadedConfig, load, load_policy_set};
-pub use crate::deprecated::{Loaded, requests};
-pub use crate::loader::Source;
+pub use crate::loading::loader::Source;
+pub use crate::released::deprecated::{Loaded, requests};

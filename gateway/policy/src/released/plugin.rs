@@ -2,9 +2,11 @@
 
 use std::path::PathBuf;
 
-use crate::plugin::{self as own, FormerVersion, PluginSpec as OwnPluginSpec, is_address};
-use crate::plugin_properties::PluginProperties;
-use crate::verify::Verify;
+use crate::definitions::plugin::{
+    self as own, FormerVersion, PluginSpec as OwnPluginSpec, is_address,
+};
+use crate::definitions::plugin_properties::PluginProperties;
+use crate::definitions::verify::Verify;
 
 /// A plugin to compile and configure.
 #[derive(Clone, Debug, PartialEq, Eq)]

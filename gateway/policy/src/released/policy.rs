@@ -5,9 +5,9 @@ pub use super::key_rule::{FingerprintMode, FingerprintRule, KeyRule, OldKeys, Ov
 pub use super::plugin::{Component, PluginSpec};
 pub use super::routes::{MatchedRoute, PolicySet, Route};
 pub use super::scope::ScopeSource;
-pub use crate::deprecated::{Counts, Matched};
-pub use crate::guard::{InFlight, MissingKey, Mode, OnPluginError, OnStoreError};
-pub use crate::json::JsonPointer;
-pub use crate::key_rule::OldRuleUse;
-pub use crate::method::SAFE_METHODS;
-pub use crate::plugin::{BUILTINS, FormerComponent, FormerVersion};
+pub use crate::definitions::plugin::{BUILTINS, FormerComponent, FormerVersion};
+pub use crate::released::deprecated::{Counts, Matched};
+pub use crate::routes::guard::{InFlight, MissingKey, Mode, OnPluginError, OnStoreError};
+pub use crate::routes::key_rule::OldRuleUse;
+pub use crate::values::json::JsonPointer;
+pub use crate::values::method::SAFE_METHODS;

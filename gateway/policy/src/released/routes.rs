@@ -13,18 +13,18 @@ use super::guard::Guard;
 use super::key_rule::{KeyRule, OldKeys, Overlap};
 use super::plugin::PluginSpec;
 use super::upstream::Upstream;
-use crate::contract::Contract;
-use crate::edition::Editions;
-use crate::exceptions::Exception;
-use crate::guard::Mode;
-use crate::key_rule::OldRuleUse;
-use crate::matcher::RouteMatch;
-use crate::method::SAFE_METHODS;
-use crate::path::AmbiguousPaths;
-use crate::policy_set as own;
-use crate::problem_form::ProblemForm;
-use crate::resolve::{Found, PathRefusal, Resolved, Routed, Routing};
-use crate::upstream_settings::Upstream as OwnUpstream;
+use crate::definitions::upstream::Upstream as OwnUpstream;
+use crate::matching::matcher::RouteMatch;
+use crate::matching::path::AmbiguousPaths;
+use crate::responses::contract::Contract;
+use crate::responses::problem_form::ProblemForm;
+use crate::routes::exceptions::Exception;
+use crate::routes::guard::Mode;
+use crate::routes::key_rule::OldRuleUse;
+use crate::routes::policy_set as own;
+use crate::routes::resolve::{Found, PathRefusal, Resolved, Routed, Routing};
+use crate::values::edition::Editions;
+use crate::values::method::SAFE_METHODS;
 
 /// The routes, upstreams, authenticators and plugins of one generation.
 #[derive(Debug)]
@@ -108,9 +108,9 @@ common_fields! {
 impl PolicySet {
     /// Returns the most specific route for a request.
     ///
-    /// `path` must be [`canonical`](crate::path::canonical); [`PolicySet::resolve`] takes a client's
+    /// `path` must be [`canonical`](crate::matching::path::canonical); [`PolicySet::resolve`] takes a client's
     /// path. `host` is the authority of the request.
-    /// [`crate::matcher`] has the rules of precedence.
+    /// [`crate::matching::matcher`] has the rules of precedence.
     pub fn route(&self, host: &str, method: &str, path: &str) -> Option<MatchedRoute<'_>> {
         let Found { route, params } = self.loaded.router.route(&self.routes, host, method, path)?;
         Some(MatchedRoute { route, params })

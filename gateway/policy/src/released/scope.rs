@@ -1,6 +1,6 @@
 //! The released scope, which has a cookie in the name of its header.
 
-use crate::key_rule as own;
+use crate::routes::key_rule as own;
 
 /// The source of a route's scope.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,15 +6,17 @@ use std::time::Duration;
 use oncegate_config::error::Problems;
 use oncegate_config::secret::Secret;
 
+pub use super::deprecated::{Former, ProblemPages, listener::Tls};
 use super::routes::not_expressible;
-use crate::process_settings as own;
-use crate::recording::Recording;
-use crate::settings::{
-    Admin, Drain, Listener, ListenerTls, Overload, PluginCache, PluginDownloads, PluginLimits,
-    ProblemSettings, Sealing, Secrets,
+use crate::process::recording::Recording;
+pub use crate::process::sections::{
+    AccessLogFormat, Admin, ClientCertificate, Drain, FormerFingerprintSecret, Listener,
+    ListenerTls, Overload, PluginCache, PluginDownloads, PluginLimits, ProblemSettings, Sealing,
+    Secrets,
 };
-use crate::store_settings::StoreSettings;
-use crate::store_url::StoreAddress;
+use crate::process::settings as own;
+use crate::process::store::StoreSettings;
+use crate::process::store_url::StoreAddress;
 
 /// Everything except upstreams, authenticators, plugins and routes.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,8 +6,11 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 
-use crate::upstream::{Balance, Endpoint, HealthCheck, Protocol, UpstreamTls};
-use crate::upstream_settings::Upstream as OwnUpstream;
+pub use super::deprecated::Tls;
+pub use crate::definitions::endpoint::{
+    Balance, CaFile, Endpoint, HealthCheck, Protocol, UpstreamTls,
+};
+use crate::definitions::upstream::Upstream as OwnUpstream;
 
 /// A service with one or more interchangeable endpoints.
 #[derive(Clone, Debug, PartialEq, Eq)]

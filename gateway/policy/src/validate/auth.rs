@@ -4,13 +4,15 @@ use oncegate_config::error::Place;
 use oncegate_config::reader::{At, Field, List, Report};
 
 use super::references::{References, path_in, resolve_path};
-use crate::auth::ApiKeys;
-use crate::authenticator::{AuthMethod, Authenticator, ForwardAuth, Jwt, JwtKeys, PrincipalSource};
+use crate::definitions::authenticator::{
+    AuthMethod, Authenticator, ForwardAuth, Jwt, JwtKeys, PrincipalSource,
+};
+use crate::definitions::credentials::ApiKeys;
+use crate::definitions::tenant::{TENANT_FIELDS_MAX, TenantField};
 use crate::document::auth::{
     ApiKeyDocument, AuthDocument, ForwardAuthDocument, JwtDocument, JwtKeysField, PrincipalField,
 };
-use crate::path;
-use crate::tenant::{TENANT_FIELDS_MAX, TenantField};
+use crate::matching::path;
 
 /// Returns `None` for an invalid authenticator, after reporting the error.
 pub(super) fn authenticator(

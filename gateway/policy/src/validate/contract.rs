@@ -10,11 +10,11 @@ use oncegate_config::format::Toml;
 use oncegate_config::reader::{At, Field, Node, Report};
 
 use super::references::References;
-use crate::authenticator::AuthMethod;
-use crate::contract::{Contract, PRESETS};
+use crate::definitions::authenticator::AuthMethod;
 use crate::document::contract::{ContractDocument, ContractField, EchoHeader, HEADERS_MAX, Preset};
 use crate::document::route::{RouteDocument, ScopeField};
-use crate::problem_form::ProblemForm;
+use crate::responses::contract::{Contract, PRESETS};
+use crate::responses::problem_form::ProblemForm;
 
 /// A contract, with the form of refusals that its preset brings.
 #[derive(Clone, Default)]

@@ -7,13 +7,13 @@ use oncegate_config::reader::{At, Report};
 use oncegate_core::Operation;
 
 use super::references::{Defined, References};
-use crate::authenticator::{AuthMethod, Authenticator, JwtKeys};
-use crate::guard::Guard;
-use crate::key_rule::Overlap;
-use crate::matcher::{Matcher, RouteMatch};
-use crate::policy_set::Route;
-use crate::route_index::RouteIndex;
-use crate::upstream_settings::Upstream;
+use crate::definitions::authenticator::{AuthMethod, Authenticator, JwtKeys};
+use crate::definitions::upstream::Upstream;
+use crate::matching::matcher::{Matcher, RouteMatch};
+use crate::matching::route_index::RouteIndex;
+use crate::routes::guard::Guard;
+use crate::routes::key_rule::Overlap;
+use crate::routes::policy_set::Route;
 
 /// The valid parts of a route, for the checks across routes.
 pub(super) struct CheckedRoute {

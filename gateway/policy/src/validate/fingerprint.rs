@@ -2,9 +2,9 @@
 
 use oncegate_config::reader::Report;
 
-use crate::comparison::BodyComparison;
 use crate::document::route::{BodyMode, FingerprintDocument};
-use crate::key_rule::FingerprintRule;
+use crate::routes::comparison::BodyComparison;
+use crate::routes::key_rule::FingerprintRule;
 
 pub(super) fn fingerprint(document: FingerprintDocument, report: &Report) -> FingerprintRule {
     let mode = document.mode.value;

@@ -11,10 +11,10 @@ use super::references::References;
 use super::settle::settle;
 use super::{kept_cookies, webhooks};
 use crate::document::route::{EXPIRED_STATUS, RouteDocument, ScopeField, SettleDocument};
-use crate::guard::{Guard, Mode};
-use crate::headers::ReplayDrop;
-use crate::key_rule::{Overlap, ScopeSource};
-use crate::stream::OnDisconnect;
+use crate::responses::stream::OnDisconnect;
+use crate::routes::guard::{Guard, Mode};
+use crate::routes::key_rule::{Overlap, ScopeSource};
+use crate::values::headers::ReplayDrop;
 
 /// Returns `None` if the scope is missing or invalid.
 pub(super) fn guard(

@@ -4,9 +4,9 @@ use oncegate_config::error::Place;
 use oncegate_config::reader::Report;
 
 use super::references::References;
-use crate::guard::Guard;
-use crate::key_rule::ScopeSource;
-use crate::plugin_properties::PluginProperties;
+use crate::definitions::plugin_properties::PluginProperties;
+use crate::routes::guard::Guard;
+use crate::routes::key_rule::ScopeSource;
 
 pub(super) fn warn(guard: &Guard, route: &Place, references: &References, report: &Report) {
     if guard.replay_drop.drops("set-cookie") || !guard.settle.keep {

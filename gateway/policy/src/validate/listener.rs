@@ -6,7 +6,7 @@ use oncegate_config::reader::Report;
 use super::memory::Fitted;
 use super::references::path_in;
 use crate::document::settings::{ListenerDocument, OverloadDocument, TlsDocument};
-use crate::settings::{ClientCertificate, Listener, ListenerTls, Overload};
+use crate::process::sections::{ClientCertificate, Listener, ListenerTls, Overload};
 
 pub(super) fn listener(document: ListenerDocument) -> Listener {
     Listener {

@@ -7,8 +7,8 @@
 use oncegate_config::reader::WithDefault;
 use oncegate_config::size::Size;
 
-use crate::control_group::ControlGroup;
 use crate::document::settings::{ListenerDocument, OverloadDocument, PluginLimitsDocument};
+use crate::process::control_group::ControlGroup;
 
 const MIB: usize = 1 << 20;
 /// The program gets an eighth of the limit, and at least this, but at most half.

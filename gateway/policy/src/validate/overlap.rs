@@ -10,8 +10,8 @@ use oncegate_core::{OnUnknown, Operation};
 use super::fingerprint::fingerprint;
 use super::references::References;
 use crate::document::route::{OverlapDocument, OverlapField};
-use crate::guard::Guard;
-use crate::key_rule::{KeyRule, OldKeys, Overlap};
+use crate::routes::guard::Guard;
+use crate::routes::key_rule::{KeyRule, OldKeys, Overlap};
 
 /// `operation` and `guard` are the current values. They apply to each field that the overlap omits.
 pub(super) fn check(

@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 use oncegate_config::reader::Report;
 
 use super::cross_route::{CheckedRoute, share_endpoint};
-use crate::matcher::Matcher;
-use crate::pattern::PathPattern;
-use crate::policy_set::Route;
-use crate::variants::Variants;
+use crate::matching::matcher::Matcher;
+use crate::matching::pattern::PathPattern;
+use crate::matching::variants::Variants;
+use crate::routes::policy_set::Route;
 
 /// The variants of a guarded route's path that an unguarded route matches.
 struct Gap<'a> {

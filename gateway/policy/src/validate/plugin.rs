@@ -5,8 +5,8 @@ use oncegate_config::reader::{At, Report};
 
 use super::references::resolve_path;
 use super::verify;
+use crate::definitions::plugin::{Component, FormerComponent, FormerVersion, PluginSpec};
 use crate::document::plugin::PluginDocument;
-use crate::plugin::{Component, FormerComponent, FormerVersion, PluginSpec};
 
 /// The default of `reuse`. A plugin from a file gets a new instance for each call, so that it
 /// cannot leak data between requests. Built-in plugins are trusted like the gateway, and

@@ -12,14 +12,15 @@ use oncegate_config::wording::listed;
 
 use super::references::References;
 use crate::document::probe::{ProbeDocument, ProbePath, ProbeRuleDocument, TemplateText};
-use crate::guard::Guard;
-use crate::headers::Header;
-use crate::key_rule::ScopeSource;
-use crate::probe::{
-    Piece, Probe, ProbeAnswer, ProbeHeader, ProbeRule, ProbeRules, ProbeSource, ProbeValue,
-    Template, is_probe_failure,
+use crate::responses::settle::StatusPattern;
+use crate::routes::guard::Guard;
+use crate::routes::key_rule::ScopeSource;
+use crate::routes::probe::{
+    Probe, ProbeAnswer, ProbeHeader, ProbeRule, ProbeRules, ProbeSource, ProbeValue,
+    is_probe_failure,
 };
-use crate::settle::StatusPattern;
+use crate::routes::template::{Piece, Template};
+use crate::values::headers::Header;
 
 const KEYS_REPLACED_BY_PLUGIN: &[&str] = &["method", "path", "completed", "never_happened"];
 

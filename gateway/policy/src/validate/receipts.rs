@@ -4,7 +4,7 @@ use oncegate_config::error::Place;
 use oncegate_config::reader::Report;
 use oncegate_core::OnUnknown;
 
-use crate::guard::Guard;
+use crate::routes::guard::Guard;
 
 /// `place` is the route's.
 pub(super) fn check(guard: &Guard, place: &Place, report: &Report) {

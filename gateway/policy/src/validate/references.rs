@@ -7,12 +7,12 @@ use std::sync::Arc;
 use oncegate_config::error::Place;
 use oncegate_config::reader::{At, Field, Report};
 
-use crate::authenticator::Authenticator;
+use crate::definitions::authenticator::Authenticator;
+use crate::definitions::plugin::PluginSpec;
+use crate::definitions::upstream::Upstream;
 use crate::document::route::ScopeField;
-use crate::key_rule::ScopeSource;
-use crate::plugin::PluginSpec;
-use crate::settings::Secrets;
-use crate::upstream_settings::Upstream;
+use crate::process::sections::Secrets;
+use crate::routes::key_rule::ScopeSource;
 
 /// Definitions by name. An invalid one is `None`, and its name still counts as defined.
 pub(super) type Defined<T> = BTreeMap<String, (Place, Option<T>)>;

@@ -14,10 +14,10 @@ use super::overlap;
 use super::references::References;
 use super::verify;
 use crate::document::route::{MatchDocument, RouteDocument};
-use crate::matcher::RouteMatch;
-use crate::method::{Method, SAFE_METHODS};
-use crate::pattern::proposal;
-use crate::policy_set::Route;
+use crate::matching::matcher::RouteMatch;
+use crate::matching::pattern::proposal;
+use crate::routes::policy_set::Route;
+use crate::values::method::{Method, SAFE_METHODS};
 
 /// The fields that a route may have without a guard.
 const UNGUARDED_KEYS: &[&str] = &[

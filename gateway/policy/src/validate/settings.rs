@@ -7,16 +7,16 @@ use oncegate_config::reader::Report;
 
 use super::references::{path_in, resolve_path, secret_file};
 use super::{listener, memory, store};
-use crate::control_group::ControlGroup;
 use crate::document::settings::{
     AdminDocument, DrainDocument, ListenerDocument, PluginCacheDocument, PluginDownloadsDocument,
     PluginLimitsDocument, ProblemsDocument, RecordingDocument,
 };
-use crate::process_settings::Settings;
-use crate::recording::Recording;
-use crate::settings::{
+use crate::process::control_group::ControlGroup;
+use crate::process::recording::Recording;
+use crate::process::sections::{
     Admin, Drain, PluginCache, PluginDownloads, PluginLimits, ProblemSettings, Secrets,
 };
+use crate::process::settings::Settings;
 
 /// Reads every section. The second result is `None` if `[secrets]` is invalid, so that references
 /// to secrets are not reported as undefined.

@@ -5,8 +5,8 @@ use oncegate_core::{OnUnknown, may_release};
 
 use super::references::References;
 use crate::document::route::SettleDocument;
-use crate::exceptions::FAILURE_AFTER_EXECUTION;
-use crate::settle::{Meaning, SettleTable, StatusEntry};
+use crate::responses::settle::{Meaning, SettleTable, StatusEntry};
+use crate::routes::exceptions::FAILURE_AFTER_EXECUTION;
 
 pub(super) fn settle(
     document: Option<SettleDocument>,

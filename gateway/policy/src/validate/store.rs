@@ -13,9 +13,9 @@ use oncegate_config::time::format_duration;
 
 use super::references::{path_in, secret_file};
 use crate::document::settings::{SealingDocument, SealingKeysDocument, StoreDocument};
-use crate::settings::Sealing;
-use crate::store_settings::{StoreSettings, combine};
-use crate::store_url::StoreAddress;
+use crate::process::sections::Sealing;
+use crate::process::store::{StoreSettings, combine};
+use crate::process::store_url::StoreAddress;
 
 const SERVER: &str = "Redis or PostgreSQL";
 

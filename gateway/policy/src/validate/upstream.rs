@@ -8,10 +8,10 @@ use oncegate_config::error::Place;
 use oncegate_config::reader::{At, List, Report};
 
 use super::references::{References, resolve_path};
-use crate::authenticator::{AuthMethod, Authenticator, PrincipalSource};
+use crate::definitions::authenticator::{AuthMethod, Authenticator, PrincipalSource};
+use crate::definitions::endpoint::{CaFile, Endpoint, HealthCheck, UpstreamTls};
+use crate::definitions::upstream::Upstream;
 use crate::document::upstream::{HealthDocument, UpstreamDocument};
-use crate::upstream::{CaFile, Endpoint, HealthCheck, UpstreamTls};
-use crate::upstream_settings::Upstream;
 
 pub(super) fn check(
     name: &str,

@@ -4,12 +4,12 @@ use oncegate_config::error::Place;
 use oncegate_config::reader::{At, Field, Report};
 
 use super::references::References;
+use crate::definitions::plugin::Component;
+use crate::definitions::plugin_properties::PluginProperties;
+use crate::definitions::verify::{SignatureScheme, Verify};
 use crate::document::plugin::VerifyDocument;
-use crate::guard::{Guard, Mode};
-use crate::key_rule::Overlap;
-use crate::plugin::Component;
-use crate::plugin_properties::PluginProperties;
-use crate::verify::{SignatureScheme, Verify};
+use crate::routes::guard::{Guard, Mode};
+use crate::routes::key_rule::Overlap;
 
 /// The current secret, and another one during a rotation. Each costs one pass over the body.
 const SECRETS_MAX: usize = 2;

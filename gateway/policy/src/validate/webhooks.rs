@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use oncegate_core::OnUnknown;
 
-use crate::guard::Guard;
-use crate::plugin::PluginSpec;
-use crate::plugin_properties::{PluginProperties, Redelivery};
-use crate::settle::Meaning;
+use crate::definitions::plugin::PluginSpec;
+use crate::definitions::plugin_properties::{PluginProperties, Redelivery};
+use crate::responses::settle::Meaning;
+use crate::routes::guard::Guard;
 
 /// Longer than the retries of a proxy, and shorter than a person takes to inspect a delivery.
 const MANUAL_RETENTION_MAX: Duration = Duration::from_secs(600);

@@ -63,6 +63,6 @@ mod tests {
         let rows = table.lines().filter(|line| line.trim_start().starts_with("P::"));
         let codes: BTreeSet<&str> = rows.filter_map(|row| row.split('"').nth(1)).collect();
         let known = ROUTE_REFUSALS.iter().chain(UNROUTED_REFUSALS).copied().collect();
-        assert_eq!(codes, known, "update the lists in gateway/policy/src/contract.rs");
+        assert_eq!(codes, known, "update the lists in gateway/policy/src/responses/contract.rs");
     }
 }

@@ -1,0 +1,198 @@
+//! What the gateway knows about a plugin without calling it.
+//!
+//! [`PluginProperties::of_builtin`] is the one table of the built-in plugins. Other code asks for a property, and
+//! neither compares a plugin's name nor reads its `config`. A plugin without a row has the properties
+//! [`UNKNOWN`](PluginProperties::UNKNOWN).
+//!
+//! **To add a property,** add a field, give it the value for an unknown plugin, and set it in the rows that differ.
+
+mod config;
+#[cfg(test)]
+mod tests;
+
+use self::config::Config;
+use crate::definitions::plugin::{Component, PluginSpec};
+
+/// The headers that carry a webhook's message id.
+const WEBHOOK_HEADERS: &[&str] = &[
+    "webhook-id",
+    "svix-id",
+    "x-github-delivery",
+    "x-shopify-webhook-id",
+    "x-shopify-event-id",
+    "shopify-webhook-id",
+    "shopify-event-id",
+];
+
+/// The properties of one plugin with one configuration.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PluginProperties {
+    /// What the keys that it derives stand for. A key that the client sent is always an id.
+    pub derived_keys: KeyKind,
+    /// The constants with which a derived key begins if it is an id in spite of `derived_keys`.
+    pub id_prefix: Option<&'static [&'static str]>,
+    /// Whether a sent key must be kept apart from a derived key with the same text. This is part of identities, so
+    /// it never changes for a released plugin.
+    pub may_derive: bool,
+    /// Whether it takes its key from a header, and reads no path parameter. This is part of epochs, so it never
+    /// changes for a released plugin.
+    pub reads_headers_alone: bool,
+    /// Whether a route with `only_forms` need not call it for a request that is no form.
+    pub is_skipped_without_form: bool,
+    /// Whether it may add parts of the request to the scope.
+    pub may_narrow_scope: bool,
+    /// Whether it may add a webhook's endpoint to the scope, so that only a scan finds a record by its key.
+    pub has_endpoint_in_scope: bool,
+    /// Its use of the setting `optional_scope`.
+    pub optional_scope: Option<OptionalScope>,
+    /// Whether it is configured to leave a part of the request out of the fingerprint.
+    pub compares_only_a_part: bool,
+    /// How the sender redelivers, if the key is a webhook's message id.
+    pub redelivery: Option<Redelivery>,
+    /// The sender's `style`, if the plugin can have `verify`.
+    pub signature_style: Option<String>,
+    /// A request in which it finds a key, if there is one that changes nothing in an application.
+    pub test_request: Option<TestRequest>,
+}
+
+/// What a key stands for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyKind {
+    /// One operation, as an order number does. It stays used for as long as the upstream has its receipt.
+    Id,
+    /// The request's content. The same content may come again on purpose, so it is new after its retention.
+    Content,
+}
+
+/// How a sender redelivers a webhook.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Redelivery {
+    /// Until it gets a success.
+    Automatic,
+    /// Only when a person requests it.
+    Manual,
+}
+
+/// A request with which a user can try a plugin.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TestRequest {
+    /// Any request with this header.
+    KeyHeader(String),
+    /// The submission of a form.
+    Form,
+    /// A GraphQL mutation.
+    Mutation,
+}
+
+/// What is needed to find the records from before a plugin got its `optional_scope`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct OptionalScope {
+    /// How many parts its `scope` has. The plugin returns them after the optional ones.
+    pub required_parts: usize,
+    /// The configurations whose records are found: without the setting, and also without `any_text`, which only
+    /// accepts more keys.
+    pub earlier_configs: [String; 2],
+}
+
+impl PluginProperties {
+    /// The cautious choices for a plugin of which nothing is known: no retry runs again, no call is skipped, and an
+    /// erasure says that it may have missed records. No advice is given, because it could be wrong.
+    pub const UNKNOWN: Self = Self {
+        derived_keys: KeyKind::Id,
+        id_prefix: None,
+        may_derive: true,
+        reads_headers_alone: false,
+        is_skipped_without_form: false,
+        may_narrow_scope: true,
+        has_endpoint_in_scope: false,
+        optional_scope: None,
+        compares_only_a_part: false,
+        redelivery: None,
+        signature_style: None,
+        test_request: None,
+    };
+
+    /// This parses the configuration. For a request, use `PolicySet::properties_of`.
+    pub fn of(plugin: &PluginSpec) -> Self {
+        Self::of_component(&plugin.component, &plugin.config_json)
+    }
+
+    pub(crate) fn of_component(component: &Component, config_json: &str) -> Self {
+        match component {
+            Component::Builtin(name) => Self::of_builtin(name, config_json),
+            Component::File(_) | Component::Download(_) => Self::UNKNOWN,
+        }
+    }
+
+    /// The properties of `builtin:NAME`. The configuration need not be valid.
+    pub fn of_builtin(name: &str, config_json: &str) -> Self {
+        let config = Config::parse(config_json);
+        let common = Self {
+            may_narrow_scope: config.has_parts("scope"),
+            compares_only_a_part: config.compares_only_a_part(),
+            ..Self::UNKNOWN
+        };
+        match name {
+            "composite" | "grpc" | "json-fields" => common,
+            "fingerprint" => Self {
+                derived_keys: KeyKind::Content,
+                is_skipped_without_form: true,
+                test_request: Some(TestRequest::Form),
+                ..common
+            },
+            "graphql" => Self {
+                derived_keys: KeyKind::Content,
+                // The key of `@idempotent(key: "…")`.
+                id_prefix: Some(&["graphql", "directive"]),
+                test_request: Some(TestRequest::Mutation),
+                ..common
+            },
+            "header-key" => {
+                let header = config.text("header").unwrap_or("Idempotency-Key");
+                let is_of_webhook =
+                    WEBHOOK_HEADERS.iter().any(|it| it.eq_ignore_ascii_case(header));
+                Self {
+                    may_derive: false,
+                    reads_headers_alone: !config.names_path_parameter(),
+                    may_narrow_scope: common.may_narrow_scope || config.has_parts("optional_scope"),
+                    optional_scope: optional_scope(&config),
+                    redelivery: is_of_webhook.then_some(Redelivery::Automatic),
+                    test_request: Some(TestRequest::KeyHeader(header.to_owned())),
+                    ..common
+                }
+            }
+            // Without `derive = true`, the only derived key is that of a batch, which is made of the client's keys.
+            "json-rpc" | "mcp" => Self {
+                derived_keys: if config.derives_calls() { KeyKind::Content } else { KeyKind::Id },
+                ..common
+            },
+            "jwt-subject" => Self { may_derive: false, may_narrow_scope: true, ..common },
+            "webhook-id" => {
+                let style = config.text("style").unwrap_or_default();
+                Self {
+                    may_narrow_scope: true,
+                    has_endpoint_in_scope: true,
+                    redelivery: Some(match style {
+                        "github" => Redelivery::Manual,
+                        _ => Redelivery::Automatic,
+                    }),
+                    signature_style: Some(style.to_owned()),
+                    ..common
+                }
+            }
+            _ => Self::UNKNOWN,
+        }
+    }
+}
+
+fn optional_scope(config: &Config) -> Option<OptionalScope> {
+    config.has("optional_scope").then(|| OptionalScope {
+        required_parts: config.parts("scope").count(),
+        earlier_configs: [
+            config.json_without(&["optional_scope"]),
+            config.json_without(&["optional_scope", "any_text"]),
+        ],
+    })
+}

@@ -1,0 +1,213 @@
+//! Reads what the operator types for `oncegate init`, as an option or as the answer to a question.
+//! Each error is a rule that can follow the option's name.
+
+use std::collections::HashSet;
+use std::net::SocketAddr;
+use std::str::FromStr;
+
+use http::HeaderName;
+use oncegate_config::wording::{listed, unknown};
+
+use super::operations::Write;
+use super::recipe::{RECIPES, Recipe};
+use crate::definitions::endpoint::{Endpoint, parse_endpoint};
+use crate::matching::pattern::PathPattern;
+
+/// The senders of webhooks: the styles of `builtin:webhook-id`.
+pub const SENDERS: &[&str] =
+    &["standard", "github", "paypal", "shopify", "slack", "square", "stripe"];
+
+/// What the operator has said about the application.
+#[derive(Clone, Debug)]
+pub struct Starter {
+    /// The application's address.
+    pub upstream: Endpoint,
+    /// The gateway's address, if not the default one.
+    pub listen: Option<SocketAddr>,
+    /// The kinds of API.
+    pub api: Api,
+    /// Who the caller is.
+    pub caller: Caller,
+    /// The `style` of the webhooks.
+    pub sender: &'static str,
+    /// The writing operations of an OpenAPI document. Each gets a route in shadow mode, in place of the
+    /// one route for a JSON API.
+    pub operations: Option<Vec<Write>>,
+}
+
+/// A kind of API. Later recipes have no variant here; [`Api`] reads their names too.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Kind {
+    /// Clients send `Idempotency-Key`.
+    Json,
+    /// Browsers send HTML forms.
+    Forms,
+    /// A sender delivers events.
+    Webhooks,
+    /// GraphQL mutations.
+    Graphql,
+    /// gRPC calls with a key in their metadata.
+    Grpc,
+    /// The tools of an MCP server.
+    Mcp,
+}
+
+impl Kind {
+    fn recipe(self) -> &'static str {
+        match self {
+            Self::Json => "json",
+            Self::Forms => "forms",
+            Self::Webhooks => "webhooks",
+            Self::Graphql => "graphql",
+            Self::Grpc => "grpc",
+            Self::Mcp => "mcp",
+        }
+    }
+}
+
+/// The recipes that guard all paths below their own, by a key that the client sends.
+pub(super) const WIDE: [&str; 5] = ["json", "receipts", "aws", "proxy-retries", "openai"];
+
+/// The recipes that cannot be joined with another, each with the reason.
+const ALONE: [(&str, &str); 2] = [
+    ("grpc", "gRPC needs an upstream with HTTP/2"),
+    ("outbound", "its upstream is a provider, not your application"),
+];
+
+/// The kinds of API of one application: names of recipes, written as `forms,json:/api`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Api {
+    pub(super) parts: Vec<Part>,
+}
+
+/// A recipe, and where the application serves it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Part {
+    pub(super) recipe: &'static Recipe,
+    /// Replaces [`Recipe::base_path`].
+    pub(super) path: String,
+}
+
+impl Api {
+    /// Whether the application has this kind.
+    pub fn has(&self, wanted: Kind) -> bool {
+        self.parts.iter().any(|part| part.recipe.name == wanted.recipe())
+    }
+
+    /// Whether it has no other kind.
+    pub fn is_only(&self, wanted: Kind) -> bool {
+        self.parts.iter().all(|part| part.recipe.name == wanted.recipe())
+    }
+}
+
+impl FromStr for Api {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let items: Vec<(String, Option<&str>)> = items(text).collect();
+        let has_forms = items.iter().any(|(name, _)| name == "forms");
+        let has_wide = items.iter().any(|(name, _)| WIDE.contains(&name.as_str()));
+        let mut parts: Vec<Part> = Vec::new();
+        for (name, path) in &items {
+            let Some(recipe) = Recipe::named(name) else {
+                let names: Vec<&str> = RECIPES.iter().map(|recipe| recipe.name).collect();
+                return Err(unknown(&format!("has the unknown kind {name:?}"), name, &names));
+            };
+            let base = recipe.base_path()?;
+            let path = path.unwrap_or(match base.as_str() {
+                // Forms have the root, so an API beside them needs a path.
+                "" if has_forms && name != "forms" => "/api",
+                "" => "/",
+                // The other recipe has the rest of `/v1`.
+                _ if has_wide && name == "anthropic" => "/v1/messages",
+                base => base,
+            });
+            PathPattern::parse(path).map_err(|rule| format!("the path of {name} {rule}"))?;
+            if parts.iter().any(|part| part.recipe == recipe) {
+                return Err(format!(
+                    "must not have {name} twice: copy its route in the policy instead"
+                ));
+            }
+            if let Some((_, reason)) = ALONE.iter().find(|(alone, _)| alone == name)
+                && items.len() > 1
+            {
+                return Err(format!("must have {name} alone, because {reason}"));
+            }
+            parts.push(Part { recipe, path: path.to_owned() });
+        }
+        let mut paths = HashSet::new();
+        match parts.iter().find(|part| !paths.insert(part.path.trim_end_matches('/'))) {
+            Some(Part { recipe, path }) => Err(format!(
+                "has two kinds at {path:?}: give one its own path, as in {}:/PATH",
+                recipe.name
+            )),
+            None => Ok(Self { parts }),
+        }
+    }
+}
+
+/// What identifies a caller, written as `authorization,cookie:session`. With neither header nor cookie,
+/// all callers share their keys.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Caller {
+    pub(super) header: Option<String>,
+    pub(super) cookie: Option<String>,
+    /// The header has a JWT, whose subject is the caller.
+    pub(super) is_jwt: bool,
+}
+
+impl FromStr for Caller {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let mut caller = Self::default();
+        if text.trim().eq_ignore_ascii_case("anyone") {
+            return Ok(caller);
+        }
+        for (source, name) in items(text) {
+            caller.is_jwt |= source == "jwt";
+            let (slot, name) = match (source.as_str(), name) {
+                ("authorization" | "jwt", None) => (&mut caller.header, "Authorization"),
+                ("header", Some(name)) => (&mut caller.header, name),
+                ("cookie", Some(name)) => (&mut caller.cookie, name),
+                _ => return Err("must be `authorization`, `jwt`, `header:NAME`, `cookie:NAME`, a header and a cookie with a comma between them, or `anyone`".to_owned()),
+            };
+            // The text is not quoted, because it may be a credential.
+            if HeaderName::try_from(name).is_err() {
+                return Err(format!("must have only the name of the {source}, without a value"));
+            }
+            if slot.replace(name.to_owned()).is_some() {
+                return Err("must have at most one header and one cookie".to_owned());
+            }
+        }
+        Ok(caller)
+    }
+}
+
+/// Reads the URL of the upstream. `host:port` means `http://`, or `https://` with the port 443.
+pub fn parse_upstream(text: &str) -> Result<Endpoint, String> {
+    let text = text.trim();
+    let port = text.trim_end_matches('/').rsplit_once(':').map(|(_, port)| port.parse::<u16>());
+    parse_endpoint(text).or_else(|rule| match port {
+        Some(Ok(port)) if !text.contains("://") => {
+            let scheme = if port == 443 { "https" } else { "http" };
+            parse_endpoint(&format!("{scheme}://{text}")).map_err(|_| rule)
+        }
+        Some(_) | None => Err(rule),
+    })
+}
+
+/// Reads one of [`SENDERS`].
+pub fn parse_sender(text: &str) -> Result<&'static str, String> {
+    let found = SENDERS.iter().copied().find(|sender| sender.eq_ignore_ascii_case(text.trim()));
+    found.ok_or_else(|| format!("must be one of {}", listed(SENDERS)))
+}
+
+/// The items of `a,b:value`, with their names in lower case.
+fn items(text: &str) -> impl Iterator<Item = (String, Option<&str>)> {
+    text.split(',').map(|item| match item.split_once(':') {
+        Some((name, value)) => (name.trim().to_ascii_lowercase(), Some(value.trim())),
+        None => (item.trim().to_ascii_lowercase(), None),
+    })
+}

@@ -1,0 +1,185 @@
+//! Writes the authenticator that finds the user behind a credential which changes, such as a refreshed token.
+//!
+//! Nothing is fetched here, so a policy can be written where the provider cannot be reached. Each error of a
+//! `parse` function is a rule that can follow the option's name.
+
+use oncegate_config::format::quoted;
+use toml_edit::Array;
+
+use super::answers::Caller;
+use crate::definitions::credentials::ALGORITHMS;
+use crate::definitions::endpoint::Endpoint;
+use crate::definitions::tenant::{TenantField, USUAL_TENANT_CLAIMS};
+use crate::definitions::url::split_url;
+use crate::loading::quick::PRIVATE_NETWORKS;
+use crate::values::address::is_public;
+use crate::values::json::JsonPointer;
+
+/// The name of the authenticator.
+pub(super) const NAME: &str = "users";
+/// The name of the provider's upstream.
+const PROVIDER: &str = "identity";
+
+/// How the gateway learns who is signed in.
+pub enum UserCheck {
+    /// It verifies a JWT of this issuer, for one of these audiences.
+    Jwt(Issuer, Vec<String>),
+    /// It asks an endpoint, and reads this field of the answer, or else the usual one.
+    Userinfo(Userinfo, Option<JsonPointer>),
+}
+
+/// An OpenID provider.
+pub struct Issuer {
+    /// As its tokens have it.
+    url: String,
+    endpoint: Endpoint,
+    discovery_path: String,
+}
+
+/// An endpoint that describes the signed-in user.
+pub struct Userinfo {
+    /// `None` for the application itself.
+    endpoint: Option<Endpoint>,
+    path: String,
+}
+
+/// Whether the caller needs [`UserCheck::Jwt`].
+pub fn is_jwt(caller: &Caller) -> bool {
+    caller.is_jwt
+}
+
+impl Issuer {
+    /// Reads the `iss` of a provider's tokens.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let url = text.trim();
+        let (endpoint, path) = split_url(url).filter(|(_, path)| !path.contains('?')).ok_or(
+            "must be the URL that your tokens have as `iss`. If they are not from an OpenID provider, \
+             use `--caller authorization --userinfo /me`",
+        )?;
+        check_transport(&endpoint)?;
+        if path.contains("/.well-known/") {
+            return Err("must be the `iss` of your tokens, without `/.well-known/…`".to_owned());
+        }
+        if endpoint.host == "login.microsoftonline.com"
+            && matches!(path.split('/').nth(1), Some("common" | "organizations" | "consumers"))
+        {
+            return Err(
+                "must have the id of one tenant, as `iss` has. For users of many tenants, \
+                        use `--caller authorization --userinfo /me`"
+                    .to_owned(),
+            );
+        }
+        // OpenID Connect Discovery 1.0, section 4.1.
+        let discovery_path =
+            format!("{}/.well-known/openid-configuration", path.trim_end_matches('/'));
+        Ok(Self { url: url.to_owned(), endpoint, discovery_path })
+    }
+}
+
+impl Userinfo {
+    /// Reads a path of the application, or a URL.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        if text.starts_with('/') {
+            return Ok(Self { endpoint: None, path: text.to_owned() });
+        }
+        let (endpoint, path) =
+            split_url(text).ok_or("must be a path of your application, such as /me, or a URL")?;
+        check_transport(&endpoint)?;
+        Ok(Self { endpoint: Some(endpoint), path: path.to_owned() })
+    }
+}
+
+/// The tables of the authenticator. `app` is the name of the application's upstream.
+pub(super) fn text(
+    check: &UserCheck,
+    tenant: &[TenantField],
+    caller: &Caller,
+    app: &str,
+) -> String {
+    let named = tenant.iter().map(TenantField::name);
+    let (table, tenant, endpoint): (_, Vec<&str>, _) = match check {
+        UserCheck::Jwt(issuer, audiences) => {
+            let further = named.filter(|name| !USUAL_TENANT_CLAIMS.contains(name));
+            let claims = USUAL_TENANT_CLAIMS.into_iter().chain(further);
+            (jwt(issuer, audiences), claims.collect(), Some(&issuer.endpoint))
+        }
+        UserCheck::Userinfo(userinfo, field) => {
+            let table = forward(userinfo, field.as_ref(), caller, app);
+            (table, named.collect(), userinfo.endpoint.as_ref())
+        }
+    };
+    let tenant = match tenant.is_empty() {
+        true => {
+            "# If a user can act for several organizations, name the field that says for which:\n\
+                 # tenant = [\"/organization/id\"]\n"
+                .to_owned()
+        }
+        false => format!(
+            "# A user has separate keys in each organization or tenant that one of these names.\n\
+             tenant = {}\n",
+            Array::from_iter(tenant)
+        ),
+    };
+    table + &tenant + &endpoint.map(provider).unwrap_or_default()
+}
+
+fn jwt(issuer: &Issuer, audiences: &[String]) -> String {
+    let mut text = format!(
+        "\n# A key belongs to the user in the token, also after a refresh. The provider's public keys are\n\
+         # found by OpenID discovery. A key with a bad token gets 401.\n\
+         [auth.{NAME}.jwt]\nkeys = {{ upstream = {}, path = {} }}\nalgorithms = {}\n\
+         issuer = {}  # exactly the `iss` of a token\naudience = {}\n",
+        quoted(PROVIDER),
+        quoted(&issuer.discovery_path),
+        ALGORITHMS.iter().map(|(name, _)| *name).collect::<Array>(),
+        quoted(&issuer.url),
+        audiences.iter().map(String::as_str).collect::<Array>(),
+    );
+    let is_cognito = issuer.endpoint.host.trim_start_matches("issuer-").starts_with("cognito-idp.");
+    // The id of an app client is never a URL.
+    if is_cognito && !audiences.iter().any(|audience| audience.contains("://")) {
+        text += "audience_claim = \"client_id\"  # for Cognito's access tokens; its ID tokens have \"aud\"\n";
+    }
+    text
+}
+
+fn forward(userinfo: &Userinfo, field: Option<&JsonPointer>, caller: &Caller, app: &str) -> String {
+    let is_openid = userinfo.path.to_ascii_lowercase().contains("userinfo");
+    let field = field.map_or(if is_openid { "/sub" } else { "/id" }, JsonPointer::as_str);
+    let headers = [caller.header.as_deref(), caller.cookie.as_ref().map(|_| "Cookie")];
+    format!(
+        "\n# Before each write, the gateway asks this endpoint who the user is. A key belongs to that user, also\n\
+         # with a new token or session.\n\
+         [auth.{NAME}.forward]\nupstream = {}\npath = {}\nheaders = {}\n\
+         principal = {}  # a field that no two users share\n",
+        quoted(if userinfo.endpoint.is_some() { PROVIDER } else { app }),
+        quoted(&userinfo.path),
+        headers.into_iter().flatten().collect::<Array>(),
+        quoted(&format!("json:{field}")),
+    )
+}
+
+fn provider(endpoint: &Endpoint) -> String {
+    let mut text = format!(
+        "\n[upstream.{PROVIDER}]\nendpoints = [{}]\n\
+         forwarded_headers = false  # it gets its own name as Host\n",
+        quoted(&endpoint.to_string())
+    );
+    if endpoint.has_private_name() {
+        let networks: Array = PRIVATE_NETWORKS.iter().copied().collect();
+        text += &format!("allow_addresses = {networks}  # the name is private\n");
+    }
+    text
+}
+
+fn check_transport(endpoint: &Endpoint) -> Result<(), &'static str> {
+    let is_private = endpoint.is_localhost()
+        || endpoint.has_private_name()
+        || endpoint.address().is_some_and(|address| !is_public(address));
+    match endpoint.tls || is_private {
+        true => Ok(()),
+        false => Err(
+            "must begin with https:// outside your own network: anybody on the way could pose as a user",
+        ),
+    }
+}

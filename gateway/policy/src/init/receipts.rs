@@ -1,0 +1,88 @@
+//! `init --receipts`: a route for each handler that keeps receipts, before the route of the recipe `json`.
+
+use std::str::FromStr;
+
+use toml_edit::{Array, ArrayOfTables, DocumentMut, InlineTable, Item};
+
+use super::answers::Part;
+use super::edit;
+use super::operations::{Write, distinct};
+use super::recipe::Recipe;
+use crate::matching::pattern::{PathPattern, Segment};
+
+const METHODS: [&str; 4] = ["POST", "PUT", "PATCH", "DELETE"];
+
+/// A handler that keeps receipts, written as `/orders` or `PUT /orders/{id}`.
+#[derive(Clone, Debug)]
+pub struct ReceiptHandler(Write);
+
+impl FromStr for ReceiptHandler {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (method, path) = text.trim().split_once(' ').unwrap_or(("POST", text));
+        let method = method.to_ascii_uppercase();
+        if !METHODS.contains(&method.as_str()) || path.contains(',') {
+            return Err("must be one path, such as /orders, which may follow POST, PUT, PATCH or DELETE: repeat the option for each handler".to_owned());
+        }
+        let path = PathPattern::parse(path.trim()).map_err(|rule| format!("the path {rule}"))?;
+        if matches!(path.segments().last(), Some(Segment::Rest(_))) {
+            return Err("must not end with a wildcard: a handler below it that keeps no receipts could run several times. Name each handler".to_owned());
+        }
+        Ok(Self(Write { name: format!("{} {path}", method.to_ascii_lowercase()), method, path }))
+    }
+}
+
+/// The recipes to join. With handlers, `receipts` means `json`, which gets their routes.
+pub(super) fn parts_for(parts: &[Part], handlers: &[ReceiptHandler]) -> Result<Vec<Part>, String> {
+    let mut parts = parts.to_vec();
+    if !handlers.is_empty() {
+        let mut apis = parts.iter_mut().filter(|it| ["json", "receipts"].contains(&it.recipe.name));
+        let (Some(api), None, Some(json)) = (apis.next(), apis.next(), Recipe::named("json"))
+        else {
+            return Err("--receipts: needs either `json` or `receipts` in --api. For another recipe, set `receipts = true` on its route".to_owned());
+        };
+        api.recipe = json;
+    }
+    Ok(parts)
+}
+
+/// Without handlers, the recipe `receipts` has one route for every path. Scripts and stored records rely on that.
+pub(super) fn cover_every_path(document: &mut DocumentMut) {
+    let Some(mut route) = edit::routes(document).next().cloned() else { return };
+    edit::set_path(&mut route, edit::EVERY_PATH);
+    // A handler without receipts may redirect after it has acted.
+    route.remove("settle");
+    if let Some(matching) = route.get_mut("match").and_then(Item::as_table_like_mut) {
+        matching.remove("methods");
+        matching.fmt();
+    }
+    route.decor_mut().set_prefix(
+        "\n# EVERY handler behind this route must keep receipts. `init --receipts PATH` names single ones.\n",
+    );
+    document.insert("route", ArrayOfTables::from_iter([route]).into());
+}
+
+/// Adds a copy of the recipe's guarded route for each handler.
+pub(super) fn add_routes(document: &mut DocumentMut, handlers: &[ReceiptHandler]) {
+    let Some(mut model) = edit::routes(document).find(|it| edit::is_guarded(it)).cloned() else {
+        return;
+    };
+    edit::remove_comments(&mut model);
+    model.decor_mut().set_prefix("\n# This handler keeps receipts, so it runs exactly once.\n");
+    let comment = "after any failure, the gateway sends the request again";
+    edit::set_with_comment(&mut model, "receipts", true, comment);
+    let settle = InlineTable::from_iter([("unknown", Array::from_iter([302_i64]))]);
+    let comment = "a redirect without a receipt, as for maintenance, is not final";
+    edit::set_with_comment(&mut model, "settle", settle, comment);
+    let writes: Vec<Write> = handlers.iter().map(|handler| handler.0.clone()).collect();
+    let named = distinct(&writes).into_iter().map(|(name, write)| {
+        let mut route = model.clone();
+        edit::set(&mut route, "operation", name);
+        edit::set_path(&mut route, write.path.as_str());
+        edit::set_method(&mut route, &write.method);
+        route
+    });
+    let routes: ArrayOfTables = named.chain(edit::routes(document).cloned()).collect();
+    document.insert("route", routes.into());
+}

@@ -1,0 +1,271 @@
+//! Fits recipes to the operator's answers, and joins them: their upstreams, plugins and routes.
+
+use std::collections::HashMap;
+
+use oncegate_config::format::quoted;
+use toml_edit::{Array, ArrayOfTables, DocumentMut, Item, Table};
+
+use super::answers::{Caller, Part};
+use super::authenticator::{self, UserCheck};
+use super::edit::{self, set, set_with_comment};
+use super::operations::{Write, distinct};
+use super::receipts::{self, ReceiptHandler};
+use super::recipe::Recipe;
+use super::{caller, key_header};
+use crate::definitions::endpoint::Endpoint;
+use crate::definitions::tenant::TenantField;
+use crate::loading::quick::PRIVATE_NETWORKS;
+
+/// The name of the upstream in every recipe.
+const UPSTREAM: &str = "app";
+/// The operation of a recipe's last route, which takes all other requests.
+const EVERYTHING_ELSE: &str = "everything-else";
+
+/// The answers that apply to each recipe.
+#[derive(Clone, Copy)]
+pub(super) struct Answers<'a> {
+    pub(super) upstream: &'a Endpoint,
+    /// `None` keeps the scopes of the recipes.
+    pub(super) caller: Option<&'a Caller>,
+    pub(super) user_check: Option<&'a UserCheck>,
+    pub(super) tenant: &'a [TenantField],
+    pub(super) key_header: Option<&'a str>,
+    pub(super) declared_key_headers: &'a HashMap<String, String>,
+    pub(super) sender: &'a str,
+    pub(super) is_for_released_load: bool,
+    pub(super) operations: Option<&'a [Write]>,
+    pub(super) receipts: &'a [ReceiptHandler],
+}
+
+/// Recipes, as parts of one policy.
+#[derive(Default)]
+pub(crate) struct Joined {
+    /// What they set in `[listener]`.
+    pub(super) listener: Table,
+    /// Everything else but `edition`.
+    pub(super) text: String,
+    pub(crate) stores_cookies: bool,
+}
+
+/// Which answers have found a place in a recipe.
+#[derive(Default)]
+struct Used {
+    key_header: bool,
+    user: bool,
+    cookie: bool,
+}
+
+impl Used {
+    /// An answer without effect would let the operator believe in a protection that is not there.
+    fn check(&self, answers: Answers<'_>) -> Result<(), &'static str> {
+        let jwt = answers.caller.filter(|caller| caller.is_jwt);
+        if answers.key_header.is_some() && !self.key_header {
+            Err("--key-header: needs a recipe that reads Idempotency-Key, such as json")
+        } else if jwt.is_some() && !self.user {
+            Err(
+                "--caller: `jwt` needs an issuer, and a recipe whose callers send tokens, such as json",
+            )
+        } else if jwt.is_some_and(|caller| caller.cookie.is_some()) && !self.cookie {
+            Err(
+                "--caller: a cookie beside `jwt` is only for forms. For an API that takes both, use `--caller authorization,cookie:NAME --userinfo /me`",
+            )
+        } else if answers.user_check.is_some() && !self.user {
+            Err(
+                "--userinfo: has no effect here, so leave it out. It needs a recipe with callers, and with a cookie one whose clients send keys, such as json",
+            )
+        } else {
+            Ok(())
+        }
+    }
+}
+
+pub(super) fn join(parts: &[Part], answers: Answers<'_>) -> Result<Joined, String> {
+    let mut joined = Joined::default();
+    let (mut first_upstream, mut last_route, mut takes_all) = (None, None, false);
+    let mut used = Used::default();
+    for part in parts {
+        let (recipe, mut document) = fit(part, answers)?;
+        super::neighbours::fit(&mut document, part, parts);
+        used.key_header |=
+            answers.key_header.is_some_and(|name| key_header::replace(&mut document, name));
+        used.user |= edit::routes(&document).any(|route| caller::has_scope(route, "auth"));
+        used.cookie |= edit::routes(&document).any(|route| caller::has_scope(route, "cookie"));
+        document.remove("edition");
+        if let Some(Item::Table(listener)) = document.remove("listener") {
+            joined.listener.extend(listener);
+        }
+        if let Some(routes) = document.get_mut("route").and_then(Item::as_array_of_tables_mut) {
+            let is_last = |route: &Table| {
+                route.get("operation").and_then(Item::as_str) == Some(EVERYTHING_ELSE)
+            };
+            last_route = last_route.or(routes.iter().find(|route| is_last(route)).cloned());
+            routes.retain(|route| !is_last(route));
+        }
+        let upstream = upstream_settings(&document);
+        match &first_upstream {
+            None => first_upstream = Some(upstream),
+            Some(first) if *first == upstream => drop(document.remove("upstream")),
+            // Such as a longer timeout, which must not change the routes of another recipe.
+            Some(_) => rename_upstream(&mut document, part.recipe.name),
+        }
+        takes_all |= edit::routes(&document).any(edit::takes_all);
+        joined.stores_cookies |= edit::routes(&document).any(caller::keeps_cookies);
+        joined.text += &format!("\n{}{document}", recipe.introduction());
+    }
+    match last_route {
+        _ if takes_all => {}
+        Some(route) => {
+            joined.text += &edit::text_of("route", ArrayOfTables::from_iter([route]).into());
+        }
+        None => {
+            joined.text += &format!(
+                "\n# All other requests pass unchanged.\n[[route]]\noperation = {}\n\
+                 match = {{ path = {} }}\nupstream = {}\n",
+                quoted(EVERYTHING_ELSE),
+                quoted(edit::EVERY_PATH),
+                quoted(UPSTREAM)
+            );
+        }
+    }
+    used.check(answers)?;
+    if let Some((check, caller)) = answers.user_check.zip(answers.caller) {
+        joined.text += &authenticator::text(check, answers.tenant, caller, UPSTREAM);
+    }
+    Ok(joined)
+}
+
+fn fit(part: &Part, answers: Answers<'_>) -> Result<(&'static Recipe, DocumentMut), String> {
+    let has_sender = part.recipe.name == "webhooks";
+    let of_sender = Recipe::named(&format!("webhooks-{}", answers.sender)).filter(|_| has_sender);
+    let recipe = of_sender.unwrap_or(part.recipe);
+    let mut document = recipe.document()?;
+    if recipe.name == "receipts" {
+        receipts::cover_every_path(&mut document);
+    }
+    if has_sender {
+        set_style(&mut document, answers.sender);
+    }
+    set_endpoint(&mut document, answers.upstream);
+    if let Some(caller) = answers.caller {
+        for route in edit::routes_mut(&mut document) {
+            match answers.user_check {
+                Some(_) => caller::put_user(caller, route)?,
+                None => caller::put(caller, route),
+            }
+        }
+    }
+    if answers.is_for_released_load {
+        edit::routes_mut(&mut document).for_each(use_released_comparison);
+    }
+    match answers.operations {
+        Some(operations) => {
+            watch_operations(&mut document, operations, answers.declared_key_headers)
+        }
+        None => move_routes(&mut document, &recipe.base_path()?, &part.path),
+    }
+    if recipe.name == "json" {
+        receipts::add_routes(&mut document, answers.receipts);
+    }
+    Ok((recipe, document))
+}
+
+fn use_released_comparison(route: &mut Table) {
+    if let Some(fingerprint) = route.get_mut("fingerprint").and_then(Item::as_table_like_mut)
+        && fingerprint.get("mode").and_then(Item::as_str) == Some("media-type")
+    {
+        set(fingerprint, "mode", "multipart");
+        // The comment describes the other mode.
+        fingerprint.fmt();
+        if let Some(inline) = route.get_mut("fingerprint").and_then(Item::as_value_mut) {
+            inline.decor_mut().clear();
+        }
+    }
+}
+
+fn set_style(document: &mut DocumentMut, sender: &str) {
+    let Some(plugins) = document.get_mut("plugin").and_then(Item::as_table_mut) else { return };
+    for (_, plugin) in plugins.iter_mut() {
+        let config = plugin.as_table_like_mut().and_then(|plugin| plugin.get_mut("config"));
+        let config = config.and_then(Item::as_table_like_mut);
+        if let Some(config) = config.filter(|config| config.contains_key("style")) {
+            set(config, "style", sender);
+        }
+    }
+}
+
+fn set_endpoint(document: &mut DocumentMut, endpoint: &Endpoint) {
+    let upstreams = document.get_mut("upstream").and_then(Item::as_table_mut);
+    let Some(upstream) = upstreams.and_then(|all| all.get_mut(UPSTREAM)?.as_table_mut()) else {
+        return;
+    };
+    set(upstream, "endpoints", Array::from_iter([endpoint.to_string()]));
+    if endpoint.has_private_name() {
+        let networks: Array = PRIVATE_NETWORKS.iter().copied().collect();
+        set_with_comment(upstream, "allow_addresses", networks, "the name is private");
+    }
+}
+
+/// The settings of the recipe's upstream, without comments.
+fn upstream_settings(document: &DocumentMut) -> String {
+    let mut upstreams =
+        document.get("upstream").and_then(Item::as_table).cloned().unwrap_or_default();
+    edit::remove_comments(&mut upstreams);
+    edit::text_of("upstream", upstreams.into())
+}
+
+fn rename_upstream(document: &mut DocumentMut, name: &str) {
+    if let Some(upstreams) = document.get_mut("upstream").and_then(Item::as_table_mut)
+        && let Some(upstream) = upstreams.remove(UPSTREAM)
+    {
+        upstreams.insert(name, upstream);
+    }
+    edit::routes_mut(document).for_each(|route| set(route, "upstream", name));
+}
+
+/// Replaces `base` by `to` at the beginning of the paths.
+fn move_routes(document: &mut DocumentMut, base: &str, to: &str) {
+    for route in edit::routes_mut(document) {
+        // Every path begins with the empty base, also that of a page which must stay where it is.
+        if base.is_empty() && !edit::is_guarded(route) {
+            continue;
+        }
+        let path = match edit::path(route).strip_prefix(base) {
+            Some("") => to.to_owned(),
+            Some("/") if base.is_empty() => to.to_owned(),
+            Some(rest) if rest.starts_with('/') => format!("{}{rest}", to.trim_end_matches('/')),
+            Some(_) | None => continue,
+        };
+        if path != edit::path(route) {
+            edit::set_path(route, &path);
+        }
+    }
+}
+
+/// Replaces the recipe's routes by a copy of its first one for each operation, in shadow mode.
+fn watch_operations(
+    document: &mut DocumentMut,
+    operations: &[Write],
+    key_headers: &HashMap<String, String>,
+) {
+    let Some(mut model) = edit::routes(document).find(|route| edit::is_guarded(route)).cloned()
+    else {
+        return;
+    };
+    model.decor_mut().set_prefix(
+        "\n# These routes only watch. When `oncegate shadow report` approves one, remove its line `mode`.\n",
+    );
+    set(&mut model, "mode", "shadow");
+    let mut routes = ArrayOfTables::new();
+    for (name, operation) in distinct(operations) {
+        let mut route = model.clone();
+        set(&mut route, "operation", name);
+        edit::set_path(&mut route, operation.path.as_str());
+        edit::set_method(&mut route, &operation.method);
+        if let Some(header) = key_headers.get(&operation.name) {
+            key_header::prepend(document, &mut route, header);
+        }
+        routes.push(route);
+        edit::remove_comments(&mut model);
+    }
+    document.insert("route", routes.into());
+}

@@ -1,0 +1,207 @@
+//! Makes a whole policy from the joined recipes and what belongs to one installation: the listener,
+//! the store and the sealing key.
+
+use std::collections::HashMap;
+use std::path::Path;
+
+use oncegate_config::files::{FILE_BYTES_MAX, parse, read_consistently};
+use oncegate_config::format::quoted;
+use oncegate_config::layers::Environment;
+use toml_edit::{DocumentMut, Item};
+
+use super::answers::{Api, Starter};
+use super::authenticator::UserCheck;
+use super::overlap::ReplacedKeys;
+use super::receipts::{ReceiptHandler, parts_for};
+use super::routes::{self, Answers, Joined};
+use super::{edit, overlap};
+use crate::definitions::tenant::TenantField;
+use crate::loading::loader::{LoadedConfig, load_generated};
+
+/// The sections that find or open stored records. With other ones, finished requests would run
+/// again or become unknown.
+const KEPT_SECTIONS: [&str; 4] = ["store", "secrets", "sealing", "sealing_keys"];
+
+/// What `oncegate init` knows beside the fields of [`Starter`].
+#[derive(Default)]
+#[non_exhaustive]
+pub struct Setup {
+    /// No caller was named, so each recipe keeps its own scope.
+    pub keeps_scopes: bool,
+    /// Without it, a key belongs to the caller's credential itself.
+    pub user_check: Option<UserCheck>,
+    /// The claims or fields that name the tenant, beside the usual claims of a JWT.
+    pub tenant: Vec<TenantField>,
+    /// The header that clients send in place of `Idempotency-Key`.
+    pub key_header: Option<String>,
+    /// The key headers that an OpenAPI document declares, by the name of the operation.
+    pub declared_key_headers: HashMap<String, String>,
+    /// The handlers that keep receipts.
+    pub receipts: Vec<ReceiptHandler>,
+    /// The URL of the store. Without it the policy names none.
+    pub store: Option<String>,
+    /// The text of the file that the policy replaces.
+    pub replaced: Option<String>,
+    /// The policy must have only what the released `load` can express.
+    pub(crate) is_for_released_load: bool,
+}
+
+/// A policy that is ready to be written.
+#[non_exhaustive]
+pub struct FirstPolicy {
+    /// In TOML.
+    pub text: String,
+    /// The policy as a gateway reads it, without the kept sections and overlaps.
+    pub loaded: LoadedConfig,
+    /// The sections that it has from the replaced file.
+    pub kept: Vec<&'static str>,
+    /// What becomes of the keys of that file.
+    pub keys: ReplacedKeys,
+    /// The URL of the store that it names.
+    pub store: Option<String>,
+    /// Whether the text may hold a key or a password.
+    pub has_secret: bool,
+}
+
+/// Whether a recipe cannot know what identifies a caller.
+pub fn needs_caller(api: &Api) -> bool {
+    api.parts.iter().any(|part| part.recipe.asks_for_caller())
+}
+
+/// Whether a file in this directory has routes or a store.
+pub fn has_policies(directory: &Path) -> bool {
+    let files = read_consistently(directory).into_iter();
+    let mut parsed = files.filter_map(|(path, text)| parse(&path, &text.ok()?).ok());
+    parsed.any(|dict| dict.contains_key("route") || dict.contains_key("store"))
+}
+
+/// `sealing_key` is 32 random bytes in base64. It is used only if the replaced file had no sealing.
+pub fn first_policy(
+    starter: &Starter,
+    setup: &Setup,
+    sealing_key: &str,
+) -> Result<FirstPolicy, String> {
+    let Joined { mut listener, text: routes, stores_cookies } = join(starter, setup)?;
+    let mut text =
+        "# `oncegate check` tests this policy, and `oncegate schema` explains every field.\nedition = 2\n"
+            .to_owned();
+    if let Some(address) = starter.listen {
+        edit::set(&mut listener, "address", address.to_string());
+    }
+    if !listener.is_empty() {
+        text += &format!("\n{}", edit::text_of("listener", listener.into()));
+    }
+    text += &routes;
+    let mut store = match &setup.store {
+        Some(url) => format!(
+            "\n# The records of what has run. With another store, retries of earlier requests run again.\n\
+             [store]\nurl = {}\n",
+            quoted(url)
+        ),
+        None => "\n# The records of what has run are in ./data, in the folder from which the gateway is started.\n\
+                 # store.url names another store. With an empty one, retries of earlier requests run again.\n"
+            .to_owned(),
+    };
+    let mut sealing = match stores_cookies {
+        true => format!(
+            "\n# Stored answers hold cookies, so they are encrypted. Before you share this file, move the key\n\
+             # to the environment variable ONCEGATE_SEALING_KEYS__FIRST.\n\
+             [sealing]\ncurrent = \"first\"\n\n[sealing_keys]\nfirst = {}\n",
+            quoted(sealing_key)
+        ),
+        false => String::new(),
+    };
+    // Without the kept sections: they may need an environment that only the gateway has.
+    let loaded = validate(&[text.as_str(), &store, &sealing].concat())?;
+    let is_valid = |text: &str| validate(&[text, &store, &sealing].concat()).is_ok();
+    let keys = match &setup.replaced {
+        Some(replaced) => overlap::add(&mut text, &loaded.policy, replaced, is_valid),
+        None => ReplacedKeys::default(),
+    };
+
+    let mut sections = kept_sections(setup.replaced.as_deref().unwrap_or_default())?;
+    let kept: Vec<&str> = sections.iter().map(|(name, _)| *name).collect();
+    let mut store_url = setup.store.clone();
+    if let Some((_, Item::Table(old))) = sections.iter_mut().find(|(name, _)| *name == "store") {
+        store.clear();
+        match (old.get("url").and_then(Item::as_str), &setup.store) {
+            (Some(url), _) => store_url = Some(url.to_owned()),
+            (None, Some(url)) => edit::set(old, "url", url),
+            (None, None) => {}
+        }
+    }
+    if kept.iter().any(|name| name.starts_with("sealing")) {
+        sealing.clear();
+    }
+    let has_secret = !sealing.is_empty() || sections.iter().any(may_hold_secret);
+    text += &store;
+    for (name, section) in sections {
+        text += &format!("\n{}", edit::text_of(name, section).trim_start());
+    }
+    Ok(FirstPolicy { text: text + &sealing, loaded, kept, keys, store: store_url, has_secret })
+}
+
+pub(crate) fn join(starter: &Starter, setup: &Setup) -> Result<Joined, String> {
+    let answers = Answers {
+        upstream: &starter.upstream,
+        caller: Some(&starter.caller).filter(|_| !setup.keeps_scopes),
+        user_check: setup.user_check.as_ref(),
+        tenant: &setup.tenant,
+        key_header: setup.key_header.as_deref(),
+        declared_key_headers: &setup.declared_key_headers,
+        sender: starter.sender,
+        is_for_released_load: setup.is_for_released_load,
+        operations: starter.operations.as_deref(),
+        receipts: &setup.receipts,
+    };
+    match answers.operations {
+        Some(_) => routes::join(&"json".parse::<Api>()?.parts, answers),
+        None => routes::join(&parts_for(&starter.api.parts, answers.receipts)?, answers),
+    }
+}
+
+fn validate(text: &str) -> Result<LoadedConfig, String> {
+    if u64::try_from(text.len()).unwrap_or(u64::MAX) > FILE_BYTES_MAX {
+        return Err(format!(
+            "the policy would be over the limit of {}MiB for one file",
+            FILE_BYTES_MAX >> 20
+        ));
+    }
+    let dict = parse(Path::new("oncegate.toml"), text)
+        .map_err(|error| format!("the policy would not be valid: {error}"))?;
+    let loaded = load_generated(dict, &Environment::default())
+        .map_err(|problems| format!("the policy would not be valid: {problems}"))?;
+    match loaded.policy.warnings.first() {
+        Some(warning) => Err(format!("the policy would not be safe: {warning}")),
+        None => Ok(loaded),
+    }
+}
+
+fn kept_sections(replaced: &str) -> Result<Vec<(&'static str, Item)>, String> {
+    let Ok(mut document) = replaced.parse::<DocumentMut>() else {
+        // The parser's error is not shown, because it quotes the line, which may be the key.
+        return match KEPT_SECTIONS.iter().find(|name| replaced.contains(**name)) {
+            Some(name) => Err(format!(
+                "the file to replace is not valid TOML, so its `{name}` cannot be kept. It is unchanged: \
+                 correct the error that `oncegate check` shows, and try again"
+            )),
+            None => Ok(Vec::new()),
+        };
+    };
+    let section = |name| {
+        // After the routes, only a table with a header is at the top level.
+        let mut table = document.remove(name)?.into_table().ok()?;
+        table.set_dotted(false);
+        table.set_implicit(false);
+        Some((name, table.into()))
+    };
+    Ok(KEPT_SECTIONS.into_iter().filter_map(section).collect())
+}
+
+fn may_hold_secret((name, section): &(&str, Item)) -> bool {
+    let mut fields = section.as_table().into_iter().flatten();
+    match *name {
+        "store" => fields.any(|(field, _)| field != "url"),
+        name => name != "sealing",
+    }
+}

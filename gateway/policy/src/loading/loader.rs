@@ -1,0 +1,214 @@
+//! Reads the policy files, merges the environment, and runs the validation.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use figment::value::{Dict, Value};
+use oncegate_config::error::{Place, Problems};
+use oncegate_config::files::{misnamed_files, parse, read_consistently, skipped_files};
+use oncegate_config::internal::misspelled_variables;
+use oncegate_config::layers::{Environment, SourceFile, layer};
+use oncegate_config::lookalike;
+use oncegate_config::reader::{Node, Read, Report};
+use oncegate_config::table::Keys;
+
+use crate::document::{FileDocument, SECTIONS};
+use crate::matching::matcher::Matcher;
+use crate::matching::variants::Variants;
+use crate::process::settings::Settings;
+use crate::routes::policy_set::{PolicySet, Route, by_operation, files_of, properties_by_name};
+use crate::routes::resolve::Router;
+use crate::validate::{self, Definitions, settings};
+use crate::values::edition::{self, Editions};
+
+/// The input of [`load`](crate::loading::load).
+#[derive(Clone, Debug)]
+pub struct Source {
+    /// One policy file, or a directory of them.
+    pub path: PathBuf,
+    /// The environment variables. They are passed in, so that tests can set their own.
+    pub env: Environment,
+}
+
+/// Everything a gateway needs to start.
+#[derive(Debug)]
+pub struct LoadedConfig {
+    /// The settings of the process.
+    pub settings: Settings,
+    /// The routes, and what they refer to.
+    pub policy: PolicySet,
+}
+
+/// Loads and validates a configuration. Both results list the paths to watch: [`PolicySet::files`]
+/// and [`Problems::watched`].
+pub fn load(source: &Source) -> Result<LoadedConfig, Problems> {
+    let report = Report::default();
+    assemble(read_files(&source.path, &report), &source.env, report)
+}
+
+/// Validates a policy that the program has made, like a file.
+pub(crate) fn load_generated(dict: Dict, env: &Environment) -> Result<LoadedConfig, Problems> {
+    assemble(Files::generated(dict), env, Report::default())
+}
+
+/// Loads the routes without the settings sections. This is for other programs that depend on a
+/// route and do not have the gateway's secrets.
+pub fn load_policy_set(path: &Path) -> Result<PolicySet, Problems> {
+    let report = Report::default();
+    without_settings(read_files(path, &report), report)
+}
+
+/// The same for a policy that is in no file.
+pub(crate) fn generated_policy_set(dict: Dict) -> Result<PolicySet, Problems> {
+    without_settings(Files::generated(dict), Report::default())
+}
+
+fn without_settings(files: Files, report: Report) -> Result<PolicySet, Problems> {
+    let Files { mut sources, complete, watched } = files;
+    let editions = edition::resolve(&mut sources, &Dict::new(), &report);
+    let documents = read_documents(&sources, &report);
+    policy_set(
+        validate::policy(documents, None, false, complete, &report),
+        editions,
+        watched,
+        report,
+    )
+}
+
+/// Policy files, parsed.
+struct Files {
+    sources: Vec<SourceFile>,
+    /// Whether every file could be read.
+    complete: bool,
+    watched: Vec<PathBuf>,
+}
+
+impl Files {
+    fn generated(dict: Dict) -> Self {
+        let sources = vec![SourceFile { place: Place::program(""), dict }];
+        Self { sources, complete: true, watched: Vec::new() }
+    }
+}
+
+fn read_files(path: &Path, report: &Report) -> Files {
+    let mut files = Files { sources: Vec::new(), complete: true, watched: vec![path.to_owned()] };
+    for (path, text) in read_consistently(path) {
+        let place = Place::in_file(&path, "");
+        files.watched.push(path.to_path_buf());
+        match text.and_then(|text| parse(&path, &text)) {
+            Ok(dict) => {
+                warn_of_lookalikes(&Value::from(dict.clone()), &place, report);
+                files.sources.push(SourceFile { place, dict });
+            }
+            Err(error) => {
+                files.complete = false;
+                let field = error.at.map(|(line, column)| format!("line {line}, column {column}"));
+                report.problem(&Place::in_file(&path, field.unwrap_or_default()), error.message);
+            }
+        }
+    }
+    for path in skipped_files(path) {
+        let note =
+            "is not read, because its ending is in capital letters: write .toml, .yaml or .yml";
+        report.warn(&Place::in_file(&path.into(), ""), note);
+    }
+    let fields = [SECTIONS, &[edition::FIELD, "upstream", "auth", "plugin", "route"]].concat();
+    for path in misnamed_files(path, &fields) {
+        let note = "is not read, because its name does not end with .toml, .yaml or .yml: rename it (JSON is valid in a .yaml file), or add .off to keep it out of use";
+        report.warn(&Place::in_file(&path.into(), ""), note);
+    }
+    files
+}
+
+/// Warns of texts with curly quotes or invisible characters around them, which are valid YAML.
+fn warn_of_lookalikes(value: &Value, place: &Place, report: &Report) {
+    if let Some(cause) = value.as_str().and_then(lookalike::at_either_end) {
+        report.warn(place, format!("begins or ends with {cause}"));
+    }
+    for (n, item) in value.as_array().unwrap_or_default().iter().enumerate() {
+        warn_of_lookalikes(item, &place.item(n), report);
+    }
+    for (name, member) in value.as_dict().into_iter().flatten() {
+        warn_of_lookalikes(member, &place.member(name, place.origin.clone()), report);
+    }
+}
+
+/// Validates parsed files, and builds the configuration.
+fn assemble(files: Files, env: &Environment, report: Report) -> Result<LoadedConfig, Problems> {
+    let Files { mut sources, complete, watched } = files;
+    let ignored_variables = misspelled_variables(env, SECTIONS, FileDocument::form);
+    let env = env.settings(SECTIONS, &report);
+    let editions = edition::resolve(&mut sources, &env, &report);
+    let documents = read_documents(&sources, &report);
+    let layers = layer(&sources, SECTIONS, env);
+    let (settings, secrets) = settings::check(&layers, &report);
+    let is_unsealed = settings.sealing.current.is_none();
+    let checked = validate::policy(documents, secrets, is_unsealed, complete, &report);
+    let mut policy = policy_set(checked, editions, watched, report)?;
+    policy.warnings.extend(ignored_variables.iter().cloned());
+    let policy = PolicySet { ignored_variables, ..policy };
+    Ok(LoadedConfig { settings, policy })
+}
+
+fn policy_set(
+    checked: Definitions,
+    editions: Editions,
+    mut watched: Vec<PathBuf>,
+    report: Report,
+) -> Result<PolicySet, Problems> {
+    let Definitions { upstreams, auths, plugins, routes } = checked;
+    watched.extend(files_of(&plugins, &auths));
+    let authorities = upstreams.values().filter_map(|upstream| upstream.tls.ca.as_ref());
+    watched.extend(authorities.map(|file| file.path.clone()));
+    watched.sort();
+    watched.dedup();
+    let warnings = match report.close() {
+        Ok(warnings) => warnings,
+        Err(problems) => return Err(problems.with_watched(watched)),
+    };
+    let matcher = Matcher::new(routes.iter().map(|route: &Route| &route.matcher));
+    let variants = Variants::new(routes.iter().map(Route::matcher_and_variants));
+    let routes: Vec<Arc<Route>> = routes.into_iter().map(Arc::new).collect();
+    let guarded = by_operation(&routes);
+    Ok(PolicySet {
+        upstreams,
+        auths,
+        properties: properties_by_name(&plugins),
+        plugins,
+        routes,
+        warnings,
+        editions,
+        files: watched,
+        ignored_variables: Vec::new(),
+        router: Arc::new(Router { matcher, variants }),
+        guarded,
+    })
+}
+
+fn read_documents(sources: &[SourceFile], report: &Report) -> Vec<FileDocument> {
+    let mut documents = Vec::new();
+    let mut sections = BTreeMap::<&str, &Place>::new();
+    for source in sources {
+        let value = Value::from(source.dict.clone());
+        let Some(document) = FileDocument::read(&Node::new(&value, source.place.clone(), report))
+        else {
+            continue;
+        };
+        for section in document.written().into_iter().filter(|key| SECTIONS.contains(key)) {
+            match sections.get(section) {
+                None => drop(sections.insert(section, &source.place)),
+                Some(first) => report.problem(
+                    &source.place.member(section, source.place.origin.clone()),
+                    format!("may be in one file only, and {} has it too", file_name(first)),
+                ),
+            }
+        }
+        documents.push(document);
+    }
+    documents
+}
+
+fn file_name(place: &Place) -> String {
+    place.file().map_or_else(|| "the command line".to_owned(), |file| file.display().to_string())
+}

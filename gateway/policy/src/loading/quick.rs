@@ -1,0 +1,120 @@
+//! The generated policy of `oncegate serve --upstream URL`. It is validated like a policy file.
+//!
+//! - A request is guarded if it has a key. Otherwise it is forwarded unprotected and counted. Safe
+//!   methods are streamed. The route lists no methods, so that no unusual method bypasses the
+//!   guard.
+//! - All paths are one operation. The path is part of the fingerprint, so a key that is reused on
+//!   another path is refused.
+//! - The default scope is the `Authorization` header. A shared scope would give one tenant's
+//!   response to any other who sends the same key and body, so the operator must choose `shared`
+//!   explicitly. A request with a key and without `Authorization` is refused as `scope-missing`.
+//! - If a credential is signed for each request (AWS, OAuth 1, Digest), only its key id or user
+//!   name is the scope. Otherwise retries would run again. If it has no stable part (Negotiate,
+//!   NTLM), the request is refused as `scope-missing`.
+
+use figment::value::{Dict, Value};
+use oncegate_config::error::Problems;
+use oncegate_config::layers::Environment;
+
+use crate::definitions::endpoint::parse_endpoint;
+use crate::loading::loader::{LoadedConfig, load_generated};
+use crate::values::edition::{self, Edition};
+
+/// The private ranges that containers and clusters use (RFC 1918, RFC 4193).
+pub(crate) const PRIVATE_NETWORKS: [&str; 4] =
+    ["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7"];
+
+/// The options of `serve --upstream`.
+#[derive(Clone, Debug, Default)]
+pub struct Quick {
+    /// The URL of the upstream.
+    pub upstream: String,
+    /// The listen address, if not the default one.
+    pub listen: Option<String>,
+    /// The store's URL, if not the default one.
+    pub store: Option<String>,
+    /// `shared`, or the name of a header. The default is `Authorization`.
+    pub scope: Option<String>,
+}
+
+/// The limits of `serve --upstream`, written as in a policy file. `None` is the default.
+#[derive(Clone, Debug, Default)]
+pub struct QuickLimits {
+    /// The route's `upstream_timeout`.
+    pub upstream_timeout: Option<String>,
+    /// The route's `max_body`.
+    pub max_body: Option<String>,
+}
+
+/// Builds and validates the policy. Environment variables override its settings.
+pub fn quick(
+    quick: &Quick,
+    edition: Edition,
+    limits: &QuickLimits,
+    env: &Environment,
+) -> Result<LoadedConfig, Problems> {
+    let mut dict = document(quick, limits);
+    dict.insert(edition::FIELD.to_owned(), edition.number().into());
+    load_generated(dict, env)
+}
+
+fn document(quick: &Quick, limits: &QuickLimits) -> Dict {
+    let text = |text: &str| Value::from(text);
+    let mut document = table([
+        ("upstream", table([("default", upstream(quick))]).into()),
+        ("plugin", table([("client-key", plugin())]).into()),
+        ("route", Value::from(vec![route(quick, limits)])),
+    ]);
+    if let Some(address) = &quick.listen {
+        document.insert("listener".to_owned(), table([("address", text(address))]).into());
+    }
+    if let Some(url) = &quick.store {
+        document.insert("store".to_owned(), table([("url", text(url))]).into());
+    }
+    document
+}
+
+fn upstream(quick: &Quick) -> Value {
+    let endpoints = Value::from(vec![quick.upstream.as_str()]);
+    // Allow private addresses for a private name, because there is no file for `allow_addresses`.
+    let is_private = parse_endpoint(&quick.upstream).is_ok_and(|one| one.has_private_name());
+    let networks = if is_private { &PRIVATE_NETWORKS } else { &[][..] };
+    let allowed = Value::from(networks.to_vec());
+    table([("endpoints", endpoints), ("allow_addresses", allowed)]).into()
+}
+
+fn plugin() -> Value {
+    let config = table([("header", "Idempotency-Key".into()), ("required", false.into())]);
+    table([("component", "builtin:header-key".into()), ("config", config.into())]).into()
+}
+
+fn route(quick: &Quick, limits: &QuickLimits) -> Value {
+    let scope = match quick.scope.as_deref() {
+        Some("shared") => "shared".into(),
+        Some(header) => table([("header", header.into())]).into(),
+        None => table([("header", "Authorization".into())]).into(),
+    };
+    let matching = table([("path", "/{*path}".into())]);
+    let mut route = table([
+        ("operation", "any".into()),
+        ("match", matching.into()),
+        ("upstream", "default".into()),
+        ("key", Value::from(vec!["client-key"])),
+        ("missing_key", "forward".into()),
+        ("scope", scope),
+    ]);
+    for (field, given) in
+        [("upstream_timeout", &limits.upstream_timeout), ("max_body", &limits.max_body)]
+    {
+        // A size may be a bare number.
+        let value = given
+            .as_deref()
+            .map(|text| text.parse::<u64>().map_or_else(|_| text.into(), Value::from));
+        route.extend(value.map(|value| (field.to_owned(), value)));
+    }
+    route.into()
+}
+
+fn table<const N: usize>(members: [(&str, Value); N]) -> Dict {
+    members.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
+}

@@ -1,0 +1,32 @@
+//! The validated routes and their guards, with all defaults applied.
+
+pub(crate) mod comparison;
+pub(crate) mod coverage;
+pub(crate) mod exceptions;
+pub(crate) mod guard;
+pub(crate) mod keep_unknown;
+pub(crate) mod key_rule;
+pub(crate) mod policy_set;
+pub(crate) mod probe;
+pub(crate) mod profile;
+pub(crate) mod resolve;
+pub(crate) mod template;
+
+pub use self::comparison::BodyComparison;
+pub use self::coverage::{Coverage, GuardedWrites, Handling, RouteOutline, parse_match};
+pub use self::exceptions::Exception;
+pub use self::guard::{
+    Guard, InFlight, MissingKey, Mode, OnPluginError, OnStoreError, record_lifetime,
+};
+pub use self::key_rule::{FingerprintRule, KeyRule, OldKeys, OldRuleUse, Overlap, ScopeSource};
+pub use self::policy_set::{
+    MatchedRoute, PolicySet, ResolvedPath, Route, guarded_for_other_method, ignored_variables,
+    longest_record_lifetime,
+};
+pub use self::probe::{
+    Probe, ProbeAnswer, ProbeHeader, ProbeRule, ProbeRules, ProbeSource, ProbeValue,
+    is_probe_failure,
+};
+pub use self::profile::{ProfileFields, ProfileText, Profiled};
+pub use self::resolve::{Found, PathRefusal, Resolved};
+pub use self::template::{Piece, Template};

@@ -1,0 +1,298 @@
+//! Which requests a set of routes guards, and which of them another set does not.
+//!
+//! The routes may come from a policy, from the store's history or from a gateway's status. Two sets are
+//! compared by sample requests: one for each guarded route, one for each route that may take a part of its
+//! requests, and one for each other spelling of its path.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use crate::matching::matcher::{Matcher, RouteMatch};
+use crate::matching::pattern::{PathPattern, SEGMENTS_MAX, Segment};
+use crate::matching::route_index::RouteIndex;
+use crate::matching::variants::Variants;
+use crate::routes::guard::Mode;
+use crate::routes::policy_set::PolicySet;
+use crate::values::method::SAFE_METHODS;
+
+/// The methods that are tried beside those that a route lists.
+const USUAL_WRITES: [&str; 4] = ["POST", "PUT", "PATCH", "DELETE"];
+
+/// What a comparison needs of a route.
+#[derive(Clone, Debug)]
+pub struct RouteOutline {
+    /// The name of its operation.
+    pub operation: String,
+    /// The requests that it matches.
+    pub matcher: RouteMatch,
+    /// Whether it has `match.variants`.
+    pub has_variants: bool,
+    /// `None` if it has no guard.
+    pub mode: Option<Mode>,
+}
+
+/// All routes of one policy, guarded or not.
+#[derive(Debug)]
+pub struct Coverage {
+    routes: Vec<RouteOutline>,
+    matcher: Matcher,
+    variants: Variants,
+    unprotected: RouteIndex,
+}
+
+/// What a policy does with a write. The name is the operation of the route that takes it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Handling<'a> {
+    /// It runs once.
+    Guarded,
+    /// It is forwarded by a route in shadow mode.
+    Shadow(&'a str),
+    /// It is forwarded by a route without a guard.
+    Unguarded(&'a str),
+    /// It is refused.
+    NoRoute,
+}
+
+/// Writes that a route has guarded. It is shown as `POST api.example.com/orders`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct GuardedWrites {
+    /// The operation of that route.
+    pub operation: String,
+    methods: Vec<String>,
+    sample: Sample,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Sample {
+    host: String,
+    path: String,
+    /// The path for people.
+    shown: String,
+}
+
+impl Coverage {
+    /// The routes of a policy.
+    pub fn of(policy: &PolicySet) -> Self {
+        let routes = policy.routes.iter().map(|route| RouteOutline {
+            operation: route.operation.to_string(),
+            matcher: route.matcher.clone(),
+            has_variants: route.guard.as_ref().is_some_and(|guard| guard.matches_variants),
+            mode: route.guard.as_ref().map(|guard| guard.mode),
+        });
+        Self::new(routes.collect())
+    }
+
+    /// Routes of which no more is known.
+    pub fn new(routes: Vec<RouteOutline>) -> Self {
+        let matcher = Matcher::new(routes.iter().map(|route| &route.matcher));
+        let variants =
+            Variants::new(routes.iter().map(|route| (&route.matcher, route.has_variants)));
+        let mut unprotected = RouteIndex::default();
+        for (index, route) in routes.iter().enumerate().filter(|(_, route)| !route.protects()) {
+            unprotected.insert(&route.matcher, index);
+        }
+        Self { routes, matcher, variants, unprotected }
+    }
+
+    /// The writes that these routes guard, and those of `after` do not.
+    pub fn lost_in(&self, after: &Self) -> Vec<GuardedWrites> {
+        let mut all = Vec::new();
+        for (index, route) in self.routes.iter().enumerate().filter(|(_, route)| route.protects()) {
+            let others = after.unprotected.candidates(&route.matcher).into_iter();
+            let others = others.filter_map(|other| Some(&after.routes.get(other)?.matcher));
+            // A method that is lost for the route's own pattern needs no further example.
+            let mut wholly_lost = BTreeSet::new();
+            let mut named = BTreeSet::new();
+            for (number, (sample, listed)) in route.samples(others).into_iter().enumerate() {
+                let listed = route.matcher.methods.iter().chain(listed).map(String::as_str);
+                let mut lost = BTreeMap::<_, Vec<String>>::new();
+                for method in listed.chain(USUAL_WRITES).collect::<BTreeSet<_>>() {
+                    let taker = after.find(&sample, method);
+                    if !SAFE_METHODS.contains(&method)
+                        && !wholly_lost.contains(method)
+                        && self.find(&sample, method) == Some(index)
+                        && after.handling_by(taker) != Handling::Guarded
+                        && named.insert((method, taker))
+                    {
+                        lost.entry(taker).or_default().push(method.to_owned());
+                        if number == 0 && taker.is_some() {
+                            wholly_lost.insert(method);
+                        }
+                    }
+                }
+                all.extend(lost.into_values().map(|methods| GuardedWrites {
+                    operation: route.operation.clone(),
+                    methods,
+                    sample: sample.clone(),
+                }));
+            }
+        }
+        all
+    }
+
+    /// Those of `writes` that these routes do not guard, by what happens to them.
+    pub fn gaps_in(&self, writes: &GuardedWrites) -> BTreeMap<Handling<'_>, GuardedWrites> {
+        let mut gaps = BTreeMap::new();
+        for method in &writes.methods {
+            let empty = || GuardedWrites { methods: Vec::new(), ..writes.clone() };
+            let handling = self.handling_by(self.find(&writes.sample, method));
+            gaps.entry(handling).or_insert_with(empty).methods.push(method.clone());
+        }
+        gaps.remove(&Handling::Guarded);
+        gaps
+    }
+
+    fn find(&self, Sample { host, path, .. }: &Sample, method: &str) -> Option<usize> {
+        let exact = self.matcher.find(host, method, path);
+        let matcher = exact.and_then(|index| Some(&self.routes.get(index)?.matcher));
+        self.variants.find(host, method, path, matcher).or(exact)
+    }
+
+    fn handling_by(&self, route: Option<usize>) -> Handling<'_> {
+        let Some(route) = route.and_then(|index| self.routes.get(index)) else {
+            return Handling::NoRoute;
+        };
+        match route.mode {
+            Some(Mode::Enforce) => Handling::Guarded,
+            Some(Mode::Shadow) => Handling::Shadow(&route.operation),
+            None => Handling::Unguarded(&route.operation),
+        }
+    }
+}
+
+impl RouteOutline {
+    fn protects(&self) -> bool {
+        self.mode == Some(Mode::Enforce)
+    }
+
+    /// Requests that this route may take, each with further methods to try. The first one stands for its
+    /// whole pattern.
+    fn samples<'a>(
+        &'a self,
+        others: impl Iterator<Item = &'a RouteMatch>,
+    ) -> Vec<(Sample, &'a [String])> {
+        let own = &self.matcher;
+        let shared_with = |other: &'a RouteMatch| {
+            let path = own.path.common(&other.path)?;
+            let is_whole = |pattern: &&PathPattern| pattern.common(pattern).as_ref() == Some(&path);
+            let shown = [&own.path, &other.path].into_iter().find(is_whole);
+            let shown = shown.map_or_else(|| path.clone(), ToString::to_string);
+            let host = own.host.as_ref().or(other.host.as_ref()).cloned().unwrap_or_default();
+            Some((Sample { host, path, shown }, other.methods.as_slice()))
+        };
+        let mut samples: Vec<_> = [own].into_iter().chain(others).filter_map(shared_with).collect();
+        let Some((whole, _)) = samples.first().cloned() else { return samples };
+        if matches!(own.path.segments().last(), Some(Segment::Rest(_))) {
+            // Other routes may take the short paths below `{*rest}`, but none takes only such a long one.
+            let deeper = samples.clone().into_iter().map(|(sample, listed)| {
+                (Sample { path: sample.path + &"/{}".repeat(SEGMENTS_MAX), ..sample }, listed)
+            });
+            samples.extend(deeper);
+        }
+        let mut also = |path: String, shown: String| {
+            samples.push((Sample { host: whole.host.clone(), path, shown }, &[]));
+        };
+        if self.has_variants {
+            let toggled = |path: &str| {
+                path.strip_suffix('/').map_or_else(|| format!("{path}/"), str::to_owned)
+            };
+            also(toggled(&whole.path), toggled(&whole.shown));
+            also(whole.path.to_ascii_uppercase(), whole.shown.to_ascii_uppercase());
+        }
+        samples
+    }
+}
+
+impl fmt::Display for GuardedWrites {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}{}", self.methods.join(","), self.sample.host, self.sample.shown)
+    }
+}
+
+/// Reads a route's `match` as it is printed: `POST,PUT api.example.com/orders`.
+pub fn parse_match(text: &str) -> Option<RouteMatch> {
+    let (methods, place) = text.split_once(' ')?;
+    let (host, path) = place.split_at(place.find('/')?);
+    Some(RouteMatch {
+        host: (!host.is_empty()).then(|| host.to_owned()),
+        methods: methods.split(',').filter(|_| methods != "ANY").map(str::to_owned).collect(),
+        path: PathPattern::parse(path).ok()?,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// Routes as `KIND MATCH; …`.
+    fn coverage(routes: &str) -> Coverage {
+        let route = |text: &str| {
+            let (kind, matcher) = text.split_once(' ').expect("a kind and a match");
+            RouteOutline {
+                operation: kind.to_owned(),
+                matcher: parse_match(matcher).expect("a match"),
+                has_variants: kind == "variants",
+                mode: match kind {
+                    "open" => None,
+                    "shadow" => Some(Mode::Shadow),
+                    _ => Some(Mode::Enforce),
+                },
+            }
+        };
+        Coverage::new(routes.split("; ").map(route).collect())
+    }
+
+    #[test]
+    fn each_way_to_lose_a_guard_names_the_requests() {
+        for (before, after, expected) in [
+            ("guard POST /orders", "guard POST /order; open ANY /{*rest}", "POST /orders"),
+            ("guard POST /orders", "guard POST /order", "POST /orders"),
+            ("guard POST /orders", "shadow POST /orders", "POST /orders"),
+            ("guard POST /orders", "guard POST shop.test/orders", "POST /orders"),
+            ("guard POST /a", "guard POST /a; open ANY shop.test/{*rest}", "POST shop.test/a"),
+            ("guard ANY /a/{id}", "guard POST,PUT /a/{id}", "DELETE,PATCH /a/{id}"),
+            ("guard ANY /a", "guard ANY /a; open GET,MOVE /a", "MOVE /a"),
+            ("guard POST /{*rest}", "guard POST /{rest}", "POST /{*rest}"),
+            ("guard POST /{*r}", "guard POST /{*r}; open ANY /a/{id}", "POST /a/{id}"),
+            ("guard POST /{x}/b", "guard POST /{x}/b; open ANY /a/{y}", "POST /a/b"),
+            ("variants POST /orders", "guard POST /orders", "POST /orders/"),
+            ("variants POST /orders", "open ANY /{*rest}", "POST /orders"),
+            ("guard POST /orders", "renamed ANY /{*rest}", ""),
+            ("guard POST /orders/", "variants POST /orders", ""),
+            ("shadow POST /orders", "open POST /orders", ""),
+            ("guard ANY /{*r}; open POST /a", "guard ANY /{*r}; open GET,POST /a", ""),
+        ] {
+            let lost = coverage(before).lost_in(&coverage(after));
+            let lost: Vec<String> = lost.iter().map(ToString::to_string).collect();
+            assert_eq!(lost.join("; "), expected, "{before} -> {after}");
+        }
+    }
+
+    const ROUTE: &str =
+        "(guard|open) (ANY|POST|PUT) (h|)(/[ab]|/\\{x\\})?(/[ab]|/\\{y\\}|/\\{\\*r\\})";
+
+    proptest! {
+        #[test]
+        fn the_samples_find_a_loss_whenever_some_request_loses_its_guard(
+            routes in prop::collection::vec(ROUTE, 2..7),
+        ) {
+            let before = coverage(&routes[1..].join("; "));
+            let after = coverage(&routes[..routes.len() - 1].join("; "));
+            let longer = |path: &String| ["a", "b", "c"].map(|last| format!("{path}/{last}"));
+            let (mut paths, mut is_lost) = (vec![String::new()], false);
+            for _ in 0..3 {
+                paths = paths.iter().flat_map(longer).collect();
+                for (path, host) in paths.iter().flat_map(|path| [(path, "h"), (path, "g")]) {
+                    let sample = Sample { host: host.to_owned(), path: path.clone(), shown: String::new() };
+                    let guards = |all: &Coverage, method| {
+                        all.handling_by(all.find(&sample, method)) == Handling::Guarded
+                    };
+                    is_lost |= USUAL_WRITES.into_iter().any(|m| guards(&before, m) && !guards(&after, m));
+                }
+            }
+            prop_assert_eq!(!before.lost_in(&after).is_empty(), is_lost);
+        }
+    }
+}

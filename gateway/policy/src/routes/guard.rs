@@ -1,0 +1,222 @@
+//! The guard of a route: the settings that prevent duplicate executions.
+
+use std::time::Duration;
+
+use figment::value::Value;
+use http::{HeaderMap, HeaderName};
+use oncegate_config::form::Form;
+use oncegate_config::reader::{Node, Read};
+use oncegate_config::scalar::{choice, choices};
+use oncegate_config::table::table;
+use oncegate_core::OnUnknown;
+
+use crate::responses::settle::SettleTable;
+use crate::responses::stream::StreamSettings;
+use crate::routes::key_rule::{FingerprintRule, Overlap, ScopeSource};
+use crate::routes::probe::Probe;
+use crate::values::headers::ReplayDrop;
+
+/// The validated settings of a route that has `key`.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Guard {
+    /// The names of the key plugins, in the order in which they are called. Never empty.
+    pub plugins: Vec<String>,
+    /// What to do when none of them yields a key.
+    pub missing_key: MissingKey,
+    /// Whether the route lists its methods. Then it also guards those of
+    /// [`OTHER_SAFE_METHODS`](crate::values::OTHER_SAFE_METHODS) that it lists.
+    pub lists_methods: bool,
+    /// The source of the scope.
+    pub scope: ScopeSource,
+    /// The scope of a request that lacks the header of `scope`. Such a request has no record
+    /// without this setting, so it is no part of the epoch.
+    pub scope_fallback: Option<ScopeSource>,
+    /// What to do with a request that lacks its scope, if the route says so. See
+    /// [`Guard::forwards_without_scope`].
+    pub missing_scope: Option<MissingKey>,
+    /// Whether everything but the submission of an HTML form is forwarded unprotected.
+    pub only_forms: bool,
+    /// Whether a derived key marks a duplicate only if its caller has sent no other write since.
+    pub only_consecutive: bool,
+    /// Whether the route also takes its path in any letter case, and with or without a final slash.
+    pub matches_variants: bool,
+    /// What must be equal in two requests with the same key.
+    pub fingerprint: FingerprintRule,
+    /// How old keys are handled after a change of operation, plugins, scope or fingerprint.
+    pub overlap: Overlap,
+    /// How long a finished record is kept, from completion.
+    pub retention: Duration,
+    /// The longest retention that a plugin may request.
+    pub retention_max: Duration,
+    /// How long clients retry. No retention may be shorter, not even one that a plugin requests.
+    pub client_retries_for: Option<Duration>,
+    /// The shortest time for which a record with an unknown outcome is kept. Zero: its retention.
+    pub keep_unknown: Duration,
+    /// How long an answer that reached no client is kept. At most `retention_max`.
+    pub keep_undelivered: Option<Duration>,
+    /// Whether the key is stored with the record until the outcome is known.
+    pub keep_key: bool,
+    /// How long a key is refused after its record has expired. Zero disables this.
+    pub refuse_for: Duration,
+    /// The status that refuses an expired key.
+    pub expired_status: u16,
+    /// How long a reservation lives without renewal.
+    pub lease: Duration,
+    /// How long the client waits before it gets "still running". With `None` it waits until the
+    /// upstream timeout.
+    pub answer_within: Option<Duration>,
+    /// What a duplicate gets while the first request is running.
+    pub in_flight: InFlight,
+    /// Whether `in_flight` is set explicitly. If not, gRPC calls wait.
+    pub in_flight_is_set: bool,
+    /// The status of the "in progress" response.
+    pub in_flight_status: u16,
+    /// What each status of the upstream means.
+    pub settle: SettleTable,
+    /// Whether a retry may run after an unknown outcome.
+    pub on_unknown: OnUnknown,
+    /// Whether the upstream keeps a receipt of each execution.
+    pub receipts: bool,
+    /// How to query the upstream about an unknown outcome.
+    pub probe: Option<Probe>,
+    /// What to do when the store is unavailable.
+    pub on_store_error: OnStoreError,
+    /// What to do when a plugin fails.
+    pub on_plugin_error: OnPluginError,
+    /// The header that carries the key to the upstream. `None` sends no key.
+    pub forward_as: Option<HeaderName>,
+    /// Whether `forward_as` is set explicitly. Then the key is sent with every request.
+    pub forward_always: bool,
+    /// Whether the fence is sent to the upstream.
+    pub forward_fence: bool,
+    /// Whether a reservation is claimed first and marked as sent in a second step.
+    pub two_phase: bool,
+    /// The largest request body, in bytes.
+    pub max_body: usize,
+    /// The largest response that is stored, in bytes.
+    pub max_answer: usize,
+    /// The settings for streams.
+    pub stream: StreamSettings,
+    /// The headers of a stored response that a replay omits.
+    pub replay_drop: ReplayDrop,
+    /// Enforcing or shadow mode.
+    pub mode: Mode,
+}
+
+impl Guard {
+    /// The scope that counts for a request with these headers: `usual`, or the fallback.
+    pub fn scope_for<'a>(&'a self, usual: &'a ScopeSource, headers: &HeaderMap) -> &'a ScopeSource {
+        let is_sent = |scope: &ScopeSource| {
+            scope.header().map(|name| headers.get(name).is_some_and(|value| !value.is_empty()))
+        };
+        let replaces = |fallback: &&ScopeSource| {
+            (is_sent(usual), is_sent(fallback)) == (Some(false), Some(true))
+        };
+        self.scope_fallback.as_ref().filter(replaces).unwrap_or(usual)
+    }
+
+    /// Whether a request without its scope is forwarded unprotected, and not refused. A visitor has no
+    /// cookie at first, so such a request is usual.
+    pub fn forwards_without_scope(&self) -> bool {
+        let by_default = || self.scope.cookie().map(|_| self.missing_key);
+        self.missing_scope.or_else(by_default) == Some(MissingKey::Forward)
+    }
+
+    /// The names of the scope's authenticator and of the overlap's, where there are any.
+    pub fn auths(&self) -> impl Iterator<Item = &str> {
+        let old = match &self.overlap {
+            Overlap::Until(old) => Some(&old.scope),
+            Overlap::Unsaid | Overlap::Forget => None,
+        };
+        [Some(&self.scope), old].into_iter().flatten().filter_map(ScopeSource::auth)
+    }
+}
+
+/// How long a record can live after its request has ended. Whatever finds or opens records, such as
+/// an overlap, a former secret or a sealing key, is needed for this long.
+///
+/// The longest life is that of an unknown outcome that is resolved at the last moment. It is then
+/// kept like any answer, and after that its key is refused.
+pub fn record_lifetime(guard: &Guard) -> Duration {
+    let unknown = guard.retention_max.max(guard.keep_unknown);
+    unknown + guard.retention_max + guard.refuse_for
+}
+
+/// What to do with a request for which no plugin yields a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MissingKey {
+    /// Refuse it.
+    Reject,
+    /// Forward it unprotected, and count it.
+    Forward,
+}
+
+/// What a duplicate gets while the first request is running.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum InFlight {
+    /// An immediate "in progress" response.
+    Conflict,
+    /// The response to the first request, if it arrives within this time.
+    Wait(Duration),
+}
+
+/// What to do when the store is unavailable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OnStoreError {
+    /// Refuse the request: nothing runs unprotected.
+    Reject,
+    /// Forward it unprotected, and count it.
+    Forward,
+}
+
+/// What to do when a plugin traps, times out or returns an invalid result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OnPluginError {
+    /// Refuse the request.
+    Reject,
+    /// Call the next plugin, as if this one had found no key.
+    Next,
+    /// Forward it unprotected, and count it.
+    Forward,
+}
+
+/// Whether a guard is enforced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    /// The guard is enforced.
+    Enforce,
+    /// Every request is forwarded. The guard only counts what it would have done.
+    Shadow,
+}
+
+choices! {
+    MissingKey { "reject" => Reject, "forward" => Forward }
+    OnStoreError { "reject" => Reject, "forward" => Forward }
+    OnPluginError { "reject" => Reject, "next" => Next, "forward" => Forward }
+    Mode { "enforce" => Enforce, "shadow" => Shadow }
+}
+
+table! {
+    /// `in_flight = { wait = "5s" }`
+    WaitDocument {
+        /// How long the second request waits for the first one's answer.
+        "wait" => wait: Duration {
+            required "";
+            from "10ms" to "1h";
+            example "5s";
+        },
+    }
+}
+
+impl Read for InFlight {
+    fn read(node: &Node<'_>) -> Option<Self> {
+        if !matches!(node.value, Value::Dict(..)) {
+            return choice(node, &[("conflict", Self::Conflict)], " or { wait = \"5s\" }");
+        }
+        Some(Self::Wait(WaitDocument::read(node)?.wait.value()?))
+    }
+
+    fn form() -> Form {
+        Form::choice(&["conflict"]).or(WaitDocument::form())
+    }
+}

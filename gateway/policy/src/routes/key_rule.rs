@@ -1,0 +1,139 @@
+//! The rules by which requests find their records: the current one, and the old one of an overlap.
+
+use std::time::SystemTime;
+
+use oncegate_core::Operation;
+
+use crate::routes::comparison::BodyComparison;
+
+/// The settings that determine the identity and fingerprint of a request. Two routes with equal
+/// rules and equal plugins find each other's records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KeyRule<'a> {
+    /// Part of the identity.
+    pub operation: &'a Operation,
+    /// The names of the key plugins, in the order in which they are called.
+    pub plugins: &'a [String],
+    /// The source of the scope.
+    pub scope: &'a ScopeSource,
+    /// What must be equal in two requests with the same key.
+    pub fingerprint: &'a FingerprintRule,
+}
+
+impl<'a> KeyRule<'a> {
+    /// Returns this rule with another fingerprint.
+    pub fn with_fingerprint(self, fingerprint: &'a FingerprintRule) -> Self {
+        Self { fingerprint, ..self }
+    }
+}
+
+/// The source of a route's scope.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ScopeSource {
+    /// The authenticated caller. An unauthenticated request is refused.
+    Principal {
+        /// The name of the authenticator.
+        auth: String,
+        /// The result of `AuthMethod::principal`. It is part of the identity. So equal names from
+        /// two issuers are different callers, and renaming an authenticator changes no identity.
+        of: String,
+    },
+    /// The value of this header (in lower case). Without the header the request is refused.
+    Header(String),
+    /// The value of a cookie, and that of a header if one is named. A request needs only one of them.
+    Cookie {
+        /// The name of the header, in lower case.
+        header: Option<String>,
+        /// The name of the cookie.
+        cookie: String,
+    },
+    /// All clients of the route share one set of keys.
+    Shared,
+}
+
+impl ScopeSource {
+    /// The name of the header, in lower case, if the scope uses one.
+    pub fn header(&self) -> Option<&str> {
+        match self {
+            Self::Header(name) => Some(name),
+            Self::Cookie { header, .. } => header.as_deref(),
+            Self::Principal { .. } | Self::Shared => None,
+        }
+    }
+
+    /// The name of the cookie, if the scope uses one.
+    pub fn cookie(&self) -> Option<&str> {
+        if let Self::Cookie { cookie, .. } = self { Some(cookie) } else { None }
+    }
+
+    /// Whether the scope's value is a caller's credential, which probes and recordings must not have.
+    pub fn is_credential(&self) -> bool {
+        self.cookie().is_some() || self.header() == Some("authorization")
+    }
+
+    /// The name of the authenticator, if the scope uses one.
+    pub fn auth(&self) -> Option<&str> {
+        match self {
+            Self::Principal { auth, .. } => Some(auth),
+            Self::Header(_) | Self::Cookie { .. } | Self::Shared => None,
+        }
+    }
+}
+
+/// What must be equal in two requests with the same key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FingerprintRule {
+    /// How bodies are compared.
+    pub body: BodyComparison,
+    /// Additional headers to compare: in lower case, sorted and deduplicated.
+    pub headers: Vec<String>,
+}
+
+/// How old keys are handled after a change of a route's [`KeyRule`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Overlap {
+    /// `overlap` is not set, so such a change is refused.
+    Unsaid,
+    /// Old keys are forgotten, so a retry with one runs again.
+    Forget,
+    /// Requests are also looked up by the old rule.
+    Until(Box<OldKeys>),
+}
+
+/// The previous key rule of a route, and the end of its overlap.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OldKeys {
+    /// The latest time for a retry with an old key. It is absolute, so that all gateways agree on
+    /// it, also after a restart.
+    pub until: SystemTime,
+    /// The previous operation.
+    pub operation: Operation,
+    /// The previous plugins, under their current names.
+    pub plugins: Vec<String>,
+    /// The previous scope.
+    pub scope: ScopeSource,
+    /// The previous fingerprint.
+    pub fingerprint: FingerprintRule,
+}
+
+impl OldKeys {
+    /// The old rule.
+    pub fn rule(&self) -> KeyRule<'_> {
+        KeyRule {
+            operation: &self.operation,
+            plugins: &self.plugins,
+            scope: &self.scope,
+            fingerprint: &self.fingerprint,
+        }
+    }
+}
+
+/// How an old key rule is still used.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OldRuleUse {
+    /// The overlap is active: a request is looked up by both rules.
+    Fully,
+    /// The overlap has ended, and only the fingerprint had changed. Records from the overlap have
+    /// the old fingerprint, and must match until they expire.
+    AsFingerprint,
+}

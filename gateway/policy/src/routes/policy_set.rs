@@ -1,0 +1,241 @@
+//! The validated routes, with all defaults applied.
+//!
+//! A [`PolicySet`] is immutable. A request uses the same one from start to end, also across a
+//! reload.
+
+use std::collections::{BTreeMap, HashMap};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use oncegate_config::error::Warning;
+use oncegate_core::Operation;
+
+use crate::definitions::authenticator::{AuthMethod, Authenticator, JwtKeys};
+use crate::definitions::plugin::{Component, PluginSpec};
+use crate::definitions::plugin_properties::PluginProperties;
+use crate::definitions::tenant::TenantField;
+use crate::definitions::upstream::Upstream;
+use crate::matching::matcher::RouteMatch;
+use crate::matching::path::AmbiguousPaths;
+use crate::responses::contract::Contract;
+use crate::responses::problem_form::ProblemForm;
+use crate::routes::guard::{Guard, Mode, record_lifetime};
+use crate::routes::key_rule::{KeyRule, OldKeys, OldRuleUse, Overlap, ScopeSource};
+use crate::routes::resolve::{Found, PathRefusal, Resolved, Routed, Router, Routing};
+use crate::values::edition::Editions;
+use crate::values::method::SAFE_METHODS;
+
+/// The routes, upstreams, authenticators and plugins of one generation.
+#[derive(Clone, Debug)]
+pub struct PolicySet {
+    /// Every upstream by its name, used or not.
+    pub upstreams: BTreeMap<String, Arc<Upstream>>,
+    /// Every authenticator by its name, used or not.
+    pub auths: BTreeMap<String, Authenticator>,
+    /// Every plugin by its name. Unused ones are compiled too, so that a broken plugin is found
+    /// before a route uses it.
+    pub plugins: BTreeMap<String, PluginSpec>,
+    /// The routes, in the order of the files.
+    pub routes: Vec<Arc<Route>>,
+    /// Valid settings that may be mistakes.
+    pub warnings: Vec<Warning>,
+    /// Which defaults the edition sets, and what a later one would change; for `check` and `explain`.
+    pub editions: Editions,
+    /// The paths to watch for changes: the policy directory, its files, and the files of plugins,
+    /// authenticators and upstreams.
+    pub files: Vec<PathBuf>,
+    /// Those of the warnings that name a misspelled environment variable.
+    pub(crate) ignored_variables: Vec<Warning>,
+    /// By the names of `plugins`.
+    pub(crate) properties: BTreeMap<String, PluginProperties>,
+    pub(crate) router: Arc<Router>,
+    /// No two guarded routes share an operation. An unguarded one may have that of a guarded one.
+    pub(crate) guarded: HashMap<Operation, Arc<Route>>,
+}
+
+impl PolicySet {
+    /// The setting `tenant` of the scope's authenticator.
+    pub fn tenant_fields(&self, scope: &ScopeSource) -> &[TenantField] {
+        let auth = scope.auth().and_then(|name| self.auths.get(name));
+        auth.map(Authenticator::tenant_fields).unwrap_or_default()
+    }
+
+    /// Returns the most specific route for a request.
+    ///
+    /// `path` must be [`canonical`](crate::matching::path::canonical); [`PolicySet::resolve`] takes a client's
+    /// path. `host` is the authority of the request.
+    /// [`crate::matching::matcher`] has the rules of precedence.
+    pub fn route(&self, host: &str, method: &str, path: &str) -> Option<MatchedRoute<'_>> {
+        self.router.route(&self.routes, host, method, path)
+    }
+
+    /// Returns the route for a path, without its query, as the client sent it.
+    pub fn resolve(
+        &self,
+        host: &str,
+        method: &str,
+        sent: &str,
+    ) -> Result<ResolvedPath<'_>, PathRefusal> {
+        self.router.resolve(&self.routes, host, method, sent)
+    }
+
+    /// The guard of the route that has this operation, or else had it before its overlap.
+    pub fn guard_of(&self, operation: &Operation) -> Option<&Guard> {
+        self.guarded.get(operation)?.guard.as_ref()
+    }
+
+    /// The properties of the plugin that has this name in the policy.
+    pub fn properties_of(&self, plugin: &str) -> &PluginProperties {
+        static UNKNOWN: PluginProperties = PluginProperties::UNKNOWN;
+        self.properties.get(plugin).unwrap_or(&UNKNOWN)
+    }
+}
+
+/// A route with the path parameters of a request.
+pub type MatchedRoute<'a> = Found<'a, Route>;
+
+/// The route of a request, and the spellings of its path.
+pub type ResolvedPath<'a> = Resolved<'a, Route>;
+
+/// The index of [`PolicySet::guard_of`].
+pub(crate) fn by_operation(routes: &[Arc<Route>]) -> HashMap<Operation, Arc<Route>> {
+    let mut all = HashMap::new();
+    for route in routes {
+        let Some(guard) = &route.guard else { continue };
+        all.insert(route.operation.clone(), Arc::clone(route));
+        if let Overlap::Until(old) = &guard.overlap {
+            all.entry(old.operation.clone()).or_insert_with(|| Arc::clone(route));
+        }
+    }
+    all
+}
+
+/// The index of [`PolicySet::properties_of`].
+pub(crate) fn properties_by_name(
+    plugins: &BTreeMap<String, PluginSpec>,
+) -> BTreeMap<String, PluginProperties> {
+    plugins.iter().map(|(name, plugin)| (name.clone(), PluginProperties::of(plugin))).collect()
+}
+
+/// The files that plugins and authenticators are loaded from.
+pub(crate) fn files_of(
+    plugins: &BTreeMap<String, PluginSpec>,
+    auths: &BTreeMap<String, Authenticator>,
+) -> Vec<PathBuf> {
+    let component = |plugin: &PluginSpec| match &plugin.component {
+        Component::File(path) => Some(path.to_owned()),
+        Component::Builtin(_) | Component::Download(_) => None,
+    };
+    let keys = |auth: &Authenticator| match &auth.proof {
+        AuthMethod::Jwt(jwt) => match &jwt.keys {
+            JwtKeys::File(path) => Some(path.clone()),
+            JwtKeys::Upstream { .. } => None,
+        },
+        AuthMethod::ApiKey(keys) => Some(keys.file.clone()),
+        AuthMethod::ClientCertificate(_) | AuthMethod::Forward(_) => None,
+    };
+    plugins.values().filter_map(component).chain(auths.values().filter_map(keys)).collect()
+}
+
+/// A validated `[[route]]`.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Route {
+    /// The name of the operation, for identities, logs and metrics.
+    pub operation: Operation,
+    /// The requests that it matches.
+    pub matcher: RouteMatch,
+    /// The upstream that they are forwarded to.
+    pub upstream: Arc<Upstream>,
+    /// `None` for an unguarded route, whose requests are streamed. See [`Route::guard_for`].
+    pub guard: Option<Guard>,
+    /// How long the gateway waits for the upstream's response.
+    pub upstream_timeout: Duration,
+    /// The format of the gateway's own error responses: the route's own, or that of its contract's
+    /// preset. With `None`, `problems.form` applies.
+    pub problem_form: Option<ProblemForm>,
+    /// The published contract that refusals and headers follow.
+    pub contract: Option<Contract>,
+    /// What it does with a path that servers read differently.
+    pub ambiguous_paths: AmbiguousPaths,
+}
+
+impl Route {
+    /// Whether it is guarded, and its upstream keeps receipts.
+    pub fn has_receipts(&self) -> bool {
+        self.guard.as_ref().is_some_and(|guard| guard.receipts)
+    }
+
+    /// The guard for a request with this method. Safe methods are never guarded.
+    pub fn guard_for(&self, method: &str) -> Option<&Guard> {
+        self.guard.as_ref().filter(|_| !SAFE_METHODS.contains(&method))
+    }
+
+    pub(crate) fn matcher_and_variants(&self) -> (&RouteMatch, bool) {
+        (&self.matcher, self.guard.as_ref().is_some_and(|guard| guard.matches_variants))
+    }
+
+    /// The current key rule. `None` for an unguarded route.
+    pub fn key_rule(&self) -> Option<KeyRule<'_>> {
+        let guard = self.guard.as_ref()?;
+        Some(KeyRule {
+            operation: &self.operation,
+            plugins: &guard.plugins,
+            scope: &guard.scope,
+            fingerprint: &guard.fingerprint,
+        })
+    }
+
+    /// The old key rule of the route's overlap, if it is still in use. Most routes have no overlap,
+    /// and then `now` is not called.
+    pub fn old_keys(&self, now: impl FnOnce() -> SystemTime) -> Option<(&OldKeys, OldRuleUse)> {
+        let guard = self.guard.as_ref()?;
+        let Overlap::Until(old) = &guard.overlap else { return None };
+        let same_keys = self.key_rule()?.with_fingerprint(&old.fingerprint) == old.rule();
+        let now = now();
+        if now < old.until {
+            return Some((old, OldRuleUse::Fully));
+        }
+        let kept = old.until.checked_add(record_lifetime(guard))?;
+        (same_keys && now < kept).then_some((old, OldRuleUse::AsFingerprint))
+    }
+}
+
+impl Routed for Route {
+    fn routing(&self) -> Routing<'_> {
+        Routing {
+            matcher: &self.matcher,
+            upstream: &self.upstream.name,
+            ambiguous_paths: self.ambiguous_paths,
+        }
+    }
+
+    fn mode_for(&self, method: &str) -> Option<Mode> {
+        self.guard_for(method).map(|guard| guard.mode)
+    }
+}
+
+/// A warning for each environment variable that looks like a setting, and is ignored.
+pub fn ignored_variables(policy: &PolicySet) -> impl Iterator<Item = String> {
+    policy.ignored_variables.iter().map(ToString::to_string)
+}
+
+/// The longest [`record_lifetime`] of all routes.
+pub fn longest_record_lifetime(policy: &PolicySet) -> Duration {
+    let guards = policy.routes.iter().filter_map(|route| route.guard.as_ref());
+    guards.map(record_lifetime).max().unwrap_or_default()
+}
+
+/// The guarded route that would take a request if it had another of the usual methods for writes.
+/// Allocates nothing for a host in lower case.
+pub fn guarded_for_other_method<'a>(
+    policy: &'a PolicySet,
+    host: &str,
+    method: &str,
+    path: &str,
+) -> Option<&'a Route> {
+    let others = ["POST", "PUT", "PATCH", "DELETE"].into_iter().filter(|other| *other != method);
+    let mut routes = others
+        .filter_map(|other| policy.routes.get(policy.router.matcher.find(host, other, path)?));
+    routes.find(|route| route.guard.is_some()).map(|route| &**route)
+}
