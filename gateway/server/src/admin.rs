@@ -1,5 +1,5 @@
-//! The admin listener: health, metrics, status, decisions and keys. Tests compare it with
-//! `admin/openapi.json`. Only a POST changes anything, and each change is in the audit log.
+//! The admin listener: health, metrics, status, decisions and keys. Its requests and responses are the
+//! types of `oncegate_admin_api`. Only a POST changes anything, and each change is in the audit log.
 
 mod access;
 mod activity;
@@ -13,6 +13,7 @@ mod keys;
 mod labels;
 mod ledger;
 mod level;
+mod openapi;
 pub(crate) mod port;
 mod recording;
 mod rejection;
@@ -20,8 +21,10 @@ mod resolve_many;
 mod routes;
 mod search;
 mod short_identity;
+mod sorted_json;
 mod status;
 mod unknown;
+mod values;
 mod walk;
 
 use std::sync::Arc;
@@ -34,12 +37,10 @@ use http::{HeaderMap, HeaderValue, StatusCode, header};
 
 use self::access::AccessControl;
 pub(crate) use self::access::Token;
-pub(crate) use self::activity::{Activity, sample_activity};
+pub(crate) use self::activity::{ActivitySamples, sample_activity};
 use crate::exchange::gateway::Gateway;
 use crate::fleet::unknown::totals::{Operations, Totals, enforced};
 use crate::telemetry::metrics::Gauges;
-
-const DOCUMENT: &str = include_str!("admin/openapi.json");
 
 /// Health checks. Load balancers and process managers have no token.
 fn open_routes() -> [(&'static str, MethodRouter<Arc<Gateway>>); 4] {
@@ -54,7 +55,7 @@ fn open_routes() -> [(&'static str, MethodRouter<Arc<Gateway>>); 4] {
 fn routes() -> [(&'static str, MethodRouter<Arc<Gateway>>); 21] {
     [
         ("/metrics", get(metrics)),
-        ("/openapi.json", get(document)),
+        ("/openapi.json", get(openapi::show)),
         ("/status", get(status::show)),
         ("/fleet", get(fleet::show)),
         ("/reload", post(status::reload)),
@@ -80,7 +81,7 @@ fn routes() -> [(&'static str, MethodRouter<Arc<Gateway>>); 21] {
 /// All routes but the health checks and the console's files require the token, if one is set.
 pub(crate) fn router(
     gateway: Arc<Gateway>,
-    activity: Arc<Activity>,
+    activity: Arc<ActivitySamples>,
     token: Option<Token>,
     backup: Router,
 ) -> Router {
@@ -150,20 +151,13 @@ async fn metrics(State(gateway): State<Arc<Gateway>>) -> Response {
     ([(header::CONTENT_TYPE, OPEN_METRICS)], text).into_response()
 }
 
-async fn document() -> Response {
-    const JSON: HeaderValue = HeaderValue::from_static("application/json");
-    ([(header::CONTENT_TYPE, JSON)], DOCUMENT).into_response()
-}
-
 #[cfg(test)]
 mod tests {
-    use serde_json::Value;
-
     use super::*;
 
     #[test]
     fn openapi_lists_exactly_the_routed_paths() {
-        let document: Value = serde_json::from_str(DOCUMENT).expect("JSON");
+        let document = openapi::document();
         let mut documented: Vec<&str> =
             document["paths"].as_object().expect("paths").keys().map(String::as_str).collect();
         let routes = open_routes().into_iter().chain(routes()).map(|(path, _)| path);

@@ -41,6 +41,8 @@ async fn a_route_shows_its_effective_settings_and_no_credential() {
     let probe = r#"{ path = "/by-key/{key}?token=hunter2", headers = { X-Token = "hunter2" }, completed = { status = [200] } }"#;
     let refund = Route::guarded("refund", "/refunds")
         .set("retention", "\"2h\"")
+        .set("client_retries_for", "\"1h\"")
+        .set("replay_drop", r#"["X-Shard"]"#)
         .set("on_store_error", "\"forward\"")
         .set("settle", "{ store = [500] }")
         .set("probe", probe);
@@ -51,6 +53,9 @@ async fn a_route_shows_its_effective_settings_and_no_credential() {
     let route = &found["routes"][0];
     assert_eq!(route["settings"]["retention"], "2h");
     assert_eq!(route["settings"]["max_body"], "1MiB", "a default");
+    assert_eq!(route["settings"]["client_retries_for"], "1h");
+    let dropped = route["settings"]["replay_drop"].as_array().expect("a list");
+    assert!(dropped.contains(&json!("x-shard")) && dropped.contains(&json!("date")), "{route}");
     assert_eq!(route["statuses"]["unknown"], json!([[408, 408], [502, 510], [512, 599]]));
     assert_eq!(route["exceptions"][0]["setting"], "on_store_error = \"forward\"");
     assert_eq!(get(&gateway, "/routes?operation=none").await, json!({ "routes": [] }));

@@ -12,6 +12,8 @@ use oncegate_test_support::{
 };
 use serde_json::{Value, json};
 
+use crate::common::read_file;
+
 /// `openapi.json`, and which of its responses the test has seen.
 struct Document {
     whole: Value,
@@ -55,6 +57,11 @@ impl Document {
         if let Some(schemas) = array(&schema["oneOf"]) {
             let fits = schemas.iter().filter(|one| self.is_valid(one, value).is_ok()).count();
             return if fits == 1 { Ok(()) } else { Err(format!("{value} fits {fits} schemas")) };
+        }
+        if let Some(schemas) = array(&schema["anyOf"]) {
+            let errors: Vec<String> =
+                schemas.iter().filter_map(|one| self.is_valid(one, value).err()).collect();
+            return if errors.len() < schemas.len() { Ok(()) } else { Err(errors.join("; ")) };
         }
         let types = array(&schema["type"]).unwrap_or_else(|| vec![schema["type"].clone()]);
         if !types.iter().any(|one| one.is_null() || is_of(value, one)) {
@@ -311,4 +318,71 @@ async fn response_schemas_are_open_but_undocumented_members_fail_these_tests() {
     status["store"]["colour"] = json!("blue");
     let refused = document.is_valid(&schema, &status).expect_err("an undocumented member");
     assert!(refused.ends_with("`colour` is not described"), "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_error_for_a_body_that_is_no_object_names_no_type() {
+    let (upstream, store) = (Upstream::start().await, Store::start(StoreKind::Embedded));
+    let gateway = Gateway::start(&store, policy(&upstream)).await;
+    let document = Document::of(&gateway).await;
+    let paths = document.whole["paths"].as_object().expect("paths");
+    let with_body = paths.iter().filter(|(_, calls)| calls["post"]["requestBody"].is_object());
+    let mut requests: Vec<(&str, &str)> =
+        with_body.flat_map(|(path, _)| [(path.as_str(), "7"), (path.as_str(), "[]")]).collect();
+    assert!(requests.len() >= 18, "{requests:?}");
+    requests.extend([
+        ("/keys/{identity}/resolve", r#"{"answer":7}"#),
+        ("/keys/resolve", r#"{"keys":[7]}"#),
+        ("/keys/resolve", r#"{"export":7}"#),
+    ]);
+    for (path, body) in requests {
+        let request = Request::post(&path.replace("{identity}", &"ab".repeat(32))).json(body);
+        let problem = gateway.admin(&request).await.has_code(400, "invalid");
+        assert!(problem["detail"].to_string().contains("expected an object"), "{path}: {problem}");
+    }
+}
+
+/// The fields of a schema and of all objects in it, such as `probe.after`.
+fn field_paths(schema: &Value) -> BTreeSet<String> {
+    let choices = ["oneOf", "anyOf"].iter().filter_map(|name| schema[name].as_array()).flatten();
+    let mut paths: BTreeSet<String> = choices.flat_map(field_paths).collect();
+    for (name, inner) in schema["properties"].as_object().into_iter().flatten() {
+        let inner = field_paths(inner);
+        paths.extend(inner.is_empty().then(|| name.clone()));
+        paths.extend(inner.iter().map(|path| format!("{name}.{path}")));
+    }
+    paths
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn routes_has_every_route_setting_that_is_not_left_out_on_purpose() {
+    /// The settings that have no field of their own name. A table stands for all that it has.
+    const WITHOUT_FIELD: &[&[&str]] = &[
+        // Parts of the texts `match`, `scope` and `fingerprint`.
+        &["match.host", "match.methods", "match.path"],
+        &["scope.auth", "scope.cookie", "scope.header"],
+        &["fingerprint.headers", "fingerprint.ignore", "fingerprint.mode"],
+        &["overlap.scope", "overlap.fingerprint"],
+        // In `statuses`.
+        &["settle.release", "settle.store", "settle.unknown"],
+        // The request of a probe may hold credentials. Its conditions mean nothing without it.
+        &["probe.headers", "probe.method", "probe.path", "probe.completed", "probe.never_happened"],
+        // The texts and headers of errors.
+        &["contract.refusals", "problem_form.template"],
+        // Only read when the policy is loaded.
+        &["contract.preset", "stable_scope"],
+    ];
+    let (upstream, store) = (Upstream::start().await, Store::start(StoreKind::Embedded));
+    let gateway = Gateway::start(&store, policy(&upstream)).await;
+    let schemas = &Document::of(&gateway).await.whole["components"]["schemas"];
+    let shown = field_paths(&schemas["Routes"]["properties"]["routes"]["items"]);
+    let policy: Value = serde_json::from_str(&read_file("policies/schema.json")).expect("JSON");
+    let mut missing = field_paths(&policy["properties"]["route"]["items"]);
+    missing.retain(|path| !shown.contains(path) && !shown.contains(&format!("settings.{path}")));
+    for name in WITHOUT_FIELD.concat() {
+        let before = missing.len();
+        missing.retain(|path| path != name && !path.starts_with(&format!("{name}.")));
+        assert!(missing.len() < before, "`{name}` has a field, or is no setting");
+    }
+    assert!(missing.is_empty(), "add to gateway/server/src/admin/routes.rs: {missing:?}");
 }

@@ -9,7 +9,7 @@ use crate::common::{read_file, repository};
 
 /// The crates in `gateway/`, lowest layer first. `allocator` has only deprecated aliases.
 const LAYERS: [&[&str]; 8] = [
-    &["core", "tls", "allocator"],
+    &["core", "tls", "admin-api", "allocator"],
     &["config"],
     &["postgres"],
     &["store", "policy", "plugin-host", "registry"],

@@ -23,7 +23,7 @@ async fn a_resolution_is_read_strictly_and_every_error_names_its_field() {
     let answer = |answer: &str| format!(r#"{{"outcome":"completed","by":"a","answer":{answer}}}"#);
     for (resolution, field, rule) in [
         ("", "body", "EOF"),
-        ("[]", "body", "expected struct"),
+        ("[]", "body", "expected an object"),
         ("{}", "outcome", "missing field `outcome`"),
         (r#"{"outcome":"never-happened"}"#, "by", "missing field `by`"),
         (r#"{"outcome":"lost","by":"a"}"#, "outcome", "expected `never-happened` or `completed`"),

@@ -6,17 +6,18 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use axum::Router;
 use axum::extract::{Extension, RawQuery, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
-use axum::{Json, Router};
 use http::StatusCode;
+use oncegate_admin_api::internal as api;
 use oncegate_http::Peer;
 use oncegate_store::{Backup, EmbeddedStore, ErrorKind};
-use serde_json::json;
 use tokio::sync::Mutex;
 
 use super::rejection::Rejection;
+use super::sorted_json::SortedJson;
 use crate::exchange::gateway::Gateway;
 use crate::rules::epoch::format_time;
 
@@ -61,8 +62,8 @@ async fn create(
     };
     match copying.await {
         Ok(Ok(Backup { records, bytes })) => {
-            let body = json!({ "directory": to, "records": records, "bytes": bytes });
-            Ok((StatusCode::CREATED, Json(body)).into_response())
+            let body = api::Backup { directory: to.display().to_string(), records, bytes };
+            Ok((StatusCode::CREATED, SortedJson(body)).into_response())
         }
         Ok(Err(error)) => Err(Rejection::BackupFailed(status_of(error.kind()), error.to_string())),
         Err(_panicked) => {

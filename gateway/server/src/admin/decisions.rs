@@ -2,27 +2,32 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::extract::{RawQuery, State};
+use axum::response::{IntoResponse, Response};
+use oncegate_admin_api::internal as api;
+use schemars::JsonSchema;
 use serde::Serialize;
-use serde_json::{Value, json};
 
 use super::rejection::{Rejection, number, query};
+use super::sorted_json::SortedJson;
 use crate::exchange::gateway::Gateway;
 use crate::telemetry::decision::DecisionLine;
 
-#[derive(Serialize)]
-struct Listed<'a> {
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "Decision", description = "A finished request.")]
+pub(super) struct ListedDecision<'a> {
     #[serde(flatten)]
     line: DecisionLine<'a>,
-    /// The whole identity, so that the console finds the record without a scan.
+    /// The whole identity; not in the access log.
+    // With it, the console finds the record without a scan.
+    #[schemars(pattern(api::SHA256_PATTERN))]
     record: Option<String>,
 }
 
 pub(super) async fn list(
     State(gateway): State<Arc<Gateway>>,
     RawQuery(raw_query): RawQuery,
-) -> Result<Json<Value>, Rejection> {
+) -> Result<Response, Rejection> {
     let (mut after, mut limit) = (0, 100);
     query(
         raw_query.as_deref(),
@@ -32,12 +37,12 @@ pub(super) async fn list(
         ],
     )?;
     let (latest, found) = gateway.decisions.since(after, limit as usize);
-    let lines: Vec<Listed<'_>> = found
+    let decisions = found
         .iter()
-        .map(|(number, decision)| Listed {
+        .map(|(number, decision)| ListedDecision {
             line: decision.line(*number),
             record: decision.identity.map(|identity| identity.to_hex()),
         })
         .collect();
-    Ok(Json(json!({ "latest": latest, "decisions": lines })))
+    Ok(SortedJson(api::Decisions { latest, decisions }).into_response())
 }

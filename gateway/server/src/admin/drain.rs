@@ -6,14 +6,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::{Extension, State};
 use http::{HeaderMap, StatusCode};
+use oncegate_admin_api::internal as api;
 use oncegate_http::Peer;
-use serde_json::{Value, json};
 
 use super::rejection::{Rejection, read};
+use super::sorted_json::SortedJson;
 use crate::exchange::gateway::Gateway;
 use crate::telemetry::audit::Author;
 
@@ -28,12 +28,13 @@ pub(super) async fn begin(
     Extension(peer): Extension<Arc<Peer>>,
     headers: HeaderMap,
     body: Body,
-) -> Result<Json<Value>, Rejection> {
-    let author: Author = read(&headers, body, BODY_BYTES_MAX).await?;
+) -> Result<SortedJson<api::Draining>, Rejection> {
+    let api::AuditedRequest { by, note } = read(&headers, body, BODY_BYTES_MAX).await?;
+    let author = Author { by, note };
     author.check()?;
     gateway.audit.note("drain", Some(&author), peer.address).await.map_err(Rejection::audit)?;
     gateway.start_draining();
-    Ok(Json(json!({ "draining": true })))
+    Ok(SortedJson(api::Draining { draining: true }))
 }
 
 /// `GET /drained`. It changes nothing and needs no token: a hook cannot send a secret.

@@ -6,27 +6,26 @@
 
 mod selection;
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::{Extension, State};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::HeaderMap;
+use oncegate_admin_api::internal::{EraseCounts, ErasePage, EraseRequest, Whose};
 use oncegate_core::{
     Fence, Identity, Record, State as RecordState, TombstoneReason, UnknownReason,
 };
 use oncegate_http::Peer;
 use oncegate_policy::internal::PolicySet;
 use oncegate_store::{Certainty, Error, ScanFilter};
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use self::selection::{NO_ROUTE, Selection, Whose};
+use self::selection::{NO_ROUTE, Selection};
 use super::rejection::{Rejection, failed, log_failure, read};
+use super::sorted_json::SortedJson;
 use super::walk::{COMMANDS_AT_ONCE, OperationNames, Walk, with_labels};
 use crate::base::clock::{format_timestamp, now};
 use crate::exchange::gateway::Gateway;
@@ -38,39 +37,8 @@ use crate::telemetry::audit::Author;
 /// Room for the longest credential.
 const REQUEST_BYTES_MAX: usize = 256 << 10;
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, expecting = "an object")]
-struct EraseRequest {
-    whose: Whose,
-    #[serde(default)]
-    operation: Option<String>,
-    #[serde(default)]
-    apply: bool,
-    #[serde(default)]
-    by: Option<String>,
-    #[serde(default)]
-    note: Option<String>,
-    #[serde(default)]
-    from: Option<String>,
-}
-
-/// What one page has found. Without `apply`, the first three count what would be erased.
-#[derive(Default, Serialize)]
-struct Counts {
-    answers: u64,
-    kept_keys: u64,
-    /// Records by operation. `-` stands for one that no route has.
-    operations: BTreeMap<String, u64>,
-    /// Selected executions that have not ended, and may still store an answer.
-    running: u64,
-    /// Answers that were not selected, and may be anybody's.
-    unlabelled: u64,
-    /// Records that this gateway cannot read, and that may hold anybody's answer.
-    unreadable: u64,
-}
-
 /// A record to erase.
-struct Target {
+struct EraseTarget {
     identity: Identity,
     fence: Fence,
     operation: Option<String>,
@@ -84,19 +52,19 @@ pub(super) async fn erase(
     Extension(peer): Extension<Arc<Peer>>,
     headers: HeaderMap,
     body: Body,
-) -> Result<Json<Value>, Rejection> {
+) -> Result<SortedJson<ErasePage>, Rejection> {
     let request: EraseRequest = read(&headers, body, REQUEST_BYTES_MAX).await?;
     // In its own task, so that what the audit log announces is tried even if the client leaves.
     let (own, remote) = (Arc::clone(&gateway), peer.address);
     let page = gateway.tasks.spawn(async move { erase_page(&own, request, remote).await });
-    page.await.unwrap_or(Err(Rejection::Store(Certainty::MaybeApplied))).map(Json)
+    page.await.unwrap_or(Err(Rejection::Store(Certainty::MaybeApplied))).map(SortedJson)
 }
 
 async fn erase_page(
     gateway: &Gateway,
     request: EraseRequest,
     remote: SocketAddr,
-) -> Result<Value, Rejection> {
+) -> Result<ErasePage, Rejection> {
     let EraseRequest { whose, operation, apply, by, note, from } = request;
     let author = apply.then(|| Author { by: by.unwrap_or_default(), note });
     author.as_ref().map(Author::check).transpose()?;
@@ -110,7 +78,8 @@ async fn erase_page(
         noted.map_err(Rejection::audit)?;
     }
 
-    let (mut walk, mut counts) = (Walk::new(gateway, ScanFilter::All, from), Counts::default());
+    let mut walk = Walk::new(gateway, ScanFilter::All, from);
+    let mut counts = EraseCounts { applied: apply, ..EraseCounts::default() };
     while let Some(mut part) = walk.part().await? {
         coverage.add(gateway, &selection, &names, &part).await?;
         counts.unreadable += part.iter().filter(|(_, record)| is_unreadable(record)).count() as u64;
@@ -142,7 +111,7 @@ async fn erase_page(
             let may_end_late = may_end_late(record, names.name(record), policy, room_timeout);
             counts.running += u64::from(is_running || may_end_late);
             let (operation, fence) = (names.name(record).map(str::to_owned), record.claim.fence);
-            let target = Target { identity, fence, operation, status, label };
+            let target = EraseTarget { identity, fence, operation, status, label };
             if !is_running && (status.is_some() || has_kept_key(target.label.as_ref())) {
                 targets.push(target);
             } else if apply && may_be_erased(record) {
@@ -157,15 +126,12 @@ async fn erase_page(
             Some(author) => {
                 audit_and_erase(gateway, &targets, author, remote, &whose, &mut counts).await?;
             }
-            None => targets.iter().for_each(|target| counts.add(target)),
+            None => targets.iter().for_each(|target| target.add_to(&mut counts)),
         }
     }
-    let mut answer = json!(counts);
-    answer["applied"] = apply.into();
-    coverage.write_to(&mut answer);
-    answer["scanned"] = walk.scanned.into();
-    answer["next"] = walk.next.into();
-    Ok(answer)
+    coverage.write_to(&mut counts);
+    counts.scanned = walk.scanned as u64;
+    Ok(ErasePage { counts, next: walk.next })
 }
 
 /// Whether a record has an answer or a kept key, or may get one.
@@ -247,31 +213,37 @@ fn has_kept_key(label: Option<&Label>) -> bool {
     label.is_some_and(|label| label.kept.is_some())
 }
 
-impl Counts {
-    fn add(&mut self, target: &Target) {
-        self.answers += u64::from(target.status.is_some());
-        self.kept_keys += u64::from(has_kept_key(target.label.as_ref()));
-        let operation = target.operation.as_deref().unwrap_or(NO_ROUTE);
-        *self.operations.entry(operation.to_owned()).or_default() += 1;
+impl EraseTarget {
+    fn add_to(&self, counts: &mut EraseCounts) {
+        counts.answers += u64::from(self.status.is_some());
+        counts.kept_keys += u64::from(has_kept_key(self.label.as_ref()));
+        let operation = self.operation.as_deref().unwrap_or(NO_ROUTE);
+        *counts.operations.entry(operation.to_owned()).or_default() += 1;
     }
 }
 
 async fn audit_and_erase(
     gateway: &Gateway,
-    targets: &[Target],
+    targets: &[EraseTarget],
     author: &Author,
     remote: SocketAddr,
     whose: &Whose,
-    counts: &mut Counts,
+    counts: &mut EraseCounts,
 ) -> Result<(), Rejection> {
-    let line = |event: &str, target: &Target| {
+    let selected_by = match whose {
+        Whose::Scope(_) => "scope",
+        Whose::Like(_) => "like",
+        Whose::Record(_) => "record",
+        Whose::Unlabelled => "unlabelled",
+    };
+    let line = |event: &str, target: &EraseTarget| {
         json!({
             "at": format_timestamp(now()),
             "event": event,
             "identity": target.identity.to_hex(),
             "operation": target.operation,
             "fence": target.fence.0,
-            "selected_by": whose.name(),
+            "selected_by": selected_by,
             "by": author.by,
             "note": author.note,
             "remote": remote.to_string(),
@@ -286,7 +258,7 @@ async fn audit_and_erase(
     for (target, result) in targets.iter().zip(results) {
         match result {
             Ok(true) => {
-                counts.add(target);
+                target.add_to(counts);
                 tracing::info!(
                     target: "oncegate_audit",
                     identity = target.identity.to_hex(),
@@ -329,7 +301,7 @@ async fn audit_and_erase(
     }
 }
 
-async fn erase_one(gateway: &Gateway, target: &Target) -> Result<bool, Error> {
+async fn erase_one(gateway: &Gateway, target: &EraseTarget) -> Result<bool, Error> {
     let digests = target.label.as_ref().map(Label::digests).unwrap_or_default();
     // The status matters only for a completed record, which always has one.
     let status = target.status.unwrap_or(200);

@@ -6,29 +6,29 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::{Extension, Path, RawQuery, State};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures::future::try_join_all;
 use http::{HeaderMap, HeaderName, HeaderValue};
+use oncegate_admin_api::internal::{self as api, FieldError, RequestedOutcome};
 use oncegate_core::{
-    Answer, Fence, Identity, Key, Operation, Record, Resolution, State as RecordState, StateName,
-    Timestamp, TombstoneReason, UnknownReason, unhex,
+    Answer, Fence, Identity, Key, Record, Resolution, State as RecordState, StateName, Timestamp,
+    TombstoneReason, UnknownReason, unhex,
 };
 use oncegate_http::Peer;
 use oncegate_policy::ReplayDrop;
 use oncegate_policy::internal::PolicySet;
 use oncegate_store::{Listing, ScanFilter};
 use percent_encoding::percent_decode_str;
-use serde::Deserialize;
-use serde_json::{Value, json};
 
-use super::rejection::{FieldError, Rejection, failed, list_failed, number, query, read};
-use super::unknown::{Order, Page, Selection, parse_reason, parse_time};
+use super::rejection::{Rejection, failed, list_failed, number, query, read};
+use super::sorted_json::SortedJson;
+use super::unknown::{Order, UnknownFilter, parse_reason, parse_time};
+use super::values::timestamp;
 use super::{search, short_identity};
-use crate::base::clock::{format_timestamp, now};
+use crate::base::clock::now;
 use crate::base::headers;
 use crate::base::owner::operation_of;
 use crate::exchange::gateway::Gateway;
@@ -61,20 +61,18 @@ type Shared = State<Arc<Gateway>>;
 pub(super) async fn list(
     State(gateway): Shared,
     RawQuery(raw_query): RawQuery,
-) -> Result<Json<Value>, Rejection> {
+) -> Result<SortedJson<api::RecordList>, Rejection> {
     let ListQuery { filter, name, limit, from, selection } = list_query(raw_query.as_deref())?;
-    let mut answer = json!({ "state": name, "limit": limit });
+    let (mut total, mut complete) = (None, None);
     let Listing { records, next } = match selection {
         None => scanned_page(&gateway, from.as_deref(), limit, filter).await?,
         Some(selection) => {
             let current = gateway.fleet.unknown.current().await.map_err(failed)?;
             let generation = gateway.generation.load_full();
             let names = Operations::of(&generation.policy);
-            let Page { entries, total, next } =
-                selection.page(&current, &names, from.as_deref(), limit)?;
-            answer["total"] = total.into();
-            answer["complete"] = current.is_complete.into();
-            Listing { records: records_of(&gateway, &entries).await?, next }
+            let page = selection.page(&current, &names, from.as_deref(), limit)?;
+            (total, complete) = (Some(page.total), Some(current.is_complete));
+            Listing { records: records_of(&gateway, &page.entries).await?, next: page.next }
         }
     };
     let mut keys = Vec::new();
@@ -82,10 +80,8 @@ pub(super) async fn list(
         let shown = records.iter().map(|(identity, record)| with_key(&gateway, identity, record));
         keys.extend(try_join_all(shown.collect::<Vec<_>>()).await?);
     }
-    answer["more"] = next.is_some().into();
-    answer["next"] = next.into();
-    answer["keys"] = keys.into();
-    Ok(Json(answer))
+    let (state, more) = (name.to_owned(), next.is_some());
+    Ok(SortedJson(api::RecordList { state, limit, more, next, total, complete, keys }))
 }
 
 /// The records of entries. One that has just been settled is left out.
@@ -139,7 +135,7 @@ struct ListQuery {
     limit: usize,
     from: Option<String>,
     /// With it, the list comes from the index of unknown outcomes.
-    selection: Option<Selection>,
+    selection: Option<UnknownFilter>,
 }
 
 fn list_query(text: Option<&str>) -> Result<ListQuery, Rejection> {
@@ -158,8 +154,8 @@ fn list_query(text: Option<&str>) -> Result<ListQuery, Rejection> {
         };
         Ok(())
     };
-    let mut chosen = Selection::default();
-    let Selection { operation, reason, since, until, order } = &mut chosen;
+    let mut chosen = UnknownFilter::default();
+    let UnknownFilter { operation, reason, since, until, order } = &mut chosen;
     query(
         text,
         &mut [
@@ -173,7 +169,7 @@ fn list_query(text: Option<&str>) -> Result<ListQuery, Rejection> {
             ("order", &mut parsed(order, Order::parse)),
         ],
     )?;
-    let selection = Some(chosen).filter(|chosen| *chosen != Selection::default());
+    let selection = Some(chosen).filter(|chosen| *chosen != UnknownFilter::default());
     if selection.is_some() && which.0 != ScanFilter::Unknown {
         return Err(Rejection::field("state", "must be `unknown` with a filter or an order"));
     }
@@ -195,7 +191,7 @@ fn parsed<T>(
 pub(super) async fn show(
     State(gateway): Shared,
     Path(identity): Path<String>,
-) -> Result<Json<Value>, Rejection> {
+) -> Result<SortedJson<api::Record>, Rejection> {
     let identity = match short_identity::is_short(&identity) {
         true => short_identity::find(&gateway, &identity).await?,
         false => parse_identity(&identity).map_err(|_| {
@@ -203,36 +199,37 @@ pub(super) async fn show(
         })?,
     };
     let found = peek(&gateway, &identity).await.map(|record| (identity, record));
-    Ok(Json(in_full(&gateway, found).await?))
+    Ok(SortedJson(in_full(&gateway, found).await?))
 }
 
 /// One record with all that is known about it. If a resolution has removed it, the error says so.
 async fn in_full(
     gateway: &Gateway,
     found: Result<(Identity, Record), Rejection>,
-) -> Result<Value, Rejection> {
+) -> Result<api::Record, Rejection> {
     if let Err(Rejection::NoRecord(identity)) = &found
-        && let Some(resolved) = resolved_json(gateway, identity).await?
-        && resolved["outcome"] != "completed"
+        && let Some(resolved) = latest_resolution(gateway, identity).await?
+        && resolved.outcome != "completed"
     {
-        return Err(Rejection::Removed(*identity, resolved));
+        return Err(Rejection::Removed(*identity, Box::new(resolved)));
     }
     let (identity, record) = found?;
     let mut shown = with_key(gateway, &identity, &record).await?;
-    shown["resolved"] = resolved_json(gateway, &identity).await?.into();
+    shown.resolved = Some(latest_resolution(gateway, &identity).await?);
     Ok(shown)
 }
 
-async fn resolved_json(gateway: &Gateway, identity: &Identity) -> Result<Option<Value>, Rejection> {
+async fn latest_resolution(
+    gateway: &Gateway,
+    identity: &Identity,
+) -> Result<Option<api::Resolved>, Rejection> {
     let latest = resolvers::latest(&gateway.store, identity, now()).await.map_err(failed)?;
-    Ok(latest.map(|resolved| {
-        json!({
-            "outcome": resolved.outcome,
-            "source": resolved.source,
-            "by": resolved.by,
-            "at": format_timestamp(Timestamp(resolved.at)),
-            "fence": resolved.fence,
-        })
+    Ok(latest.map(|resolved| api::Resolved {
+        outcome: resolved.outcome,
+        source: resolved.source,
+        by: resolved.by,
+        at: timestamp(Timestamp(resolved.at)),
+        fence: resolved.fence,
     }))
 }
 
@@ -241,37 +238,25 @@ async fn with_key(
     gateway: &Gateway,
     identity: &Identity,
     record: &Record,
-) -> Result<Value, Rejection> {
-    let mut shown = record_json(&gateway.generation.load().policy, identity, record);
+) -> Result<api::Record, Rejection> {
+    let mut shown = shown_record(&gateway.generation.load().policy, identity, record);
     if may_be_unsettled(record.state_name()) && !is_unreadable(record) {
         let label = label::of(&gateway.store, identity, record).await.map_err(failed)?;
         if let Some(label) = label {
-            shown["key"] = label.kept.as_ref().map(|kept| kept.key.expose()).into();
-            shown["request"] = label.request.into();
+            shown.key = label.kept.as_ref().map(|kept| kept.key.expose().to_owned());
+            shown.request = label.request;
         }
     }
     Ok(shown)
 }
 
-/// The raw key is only hashed, never stored.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Search {
-    operation: String,
-    /// The value of the route's scope header.
-    #[serde(default)]
-    scope: Option<String>,
-    /// Bare, or quoted as in the header.
-    key: String,
-}
-
-/// `POST /keys/find`
+/// `POST /keys/find`. The raw key is only hashed, never stored.
 pub(super) async fn find(
     State(gateway): Shared,
     headers: HeaderMap,
     body: Body,
-) -> Result<Json<Value>, Rejection> {
-    let search: Search = read(&headers, body, FIND_BYTES_MAX).await?;
+) -> Result<SortedJson<api::FoundRecord>, Rejection> {
+    let search: api::FindRequest = read(&headers, body, FIND_BYTES_MAX).await?;
     let generation = gateway.generation.load_full();
     let mut guarded = generation.policy.routes.iter().filter(|route| route.guard.is_some());
     let Some(route) = guarded.find(|route| route.operation.as_str() == search.operation) else {
@@ -292,11 +277,11 @@ pub(super) async fn find(
         (label::key_digest(&gateway.namespace, key.expose()), &callers.unwrap_or_default()[..]);
     let found = search::record_of_user(&gateway, &generation, route, &identities, digests).await;
     let record = in_full(&gateway, found).await?;
-    Ok(Json(json!({
-        "identity": record["identity"],
-        "operation": route.operation.as_str(),
-        "record": record,
-    })))
+    Ok(SortedJson(api::FoundRecord {
+        identity: record.identity.clone(),
+        operation: route.operation.as_str().to_owned(),
+        record,
+    }))
 }
 
 /// Unquotes a structured-field string. Other text is unchanged.
@@ -314,46 +299,11 @@ fn unquoted(text: &str) -> String {
     key
 }
 
-#[derive(Deserialize)]
-// The error for a body that is no object names the type. `expecting` keeps that text stable.
-#[serde(deny_unknown_fields, expecting = "struct Asked")]
-struct ResolveRequest {
-    outcome: RequestedOutcome,
-    #[serde(default)]
-    answer: Option<SuppliedAnswer>,
-    #[serde(default)]
-    fence: Option<u64>,
-    by: String,
-    #[serde(default)]
-    note: Option<String>,
-}
-
-#[derive(Clone, Copy, Deserialize, PartialEq, Eq)]
-#[serde(rename_all = "kebab-case")]
-pub(super) enum RequestedOutcome {
-    NeverHappened,
-    Completed,
-}
-
-impl RequestedOutcome {
-    pub(super) fn without_answer(self) -> Resolution {
-        match self {
-            Self::NeverHappened => Resolution::NeverHappened,
-            Self::Completed => Resolution::DoneNotKept { status: NO_STATUS },
-        }
+pub(super) fn without_answer(outcome: RequestedOutcome) -> Resolution {
+    match outcome {
+        RequestedOutcome::NeverHappened => Resolution::NeverHappened,
+        RequestedOutcome::Completed => Resolution::DoneNotKept { status: NO_STATUS },
     }
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, expecting = "struct AskedAnswer")]
-struct SuppliedAnswer {
-    status: u16,
-    #[serde(default)]
-    headers: Option<Vec<(String, String)>>,
-    #[serde(default)]
-    body: Option<String>,
-    #[serde(default)]
-    body_base64: Option<String>,
 }
 
 /// `POST /keys/<identity>/resolve`
@@ -363,9 +313,9 @@ pub(super) async fn resolve(
     Path(identity): Path<String>,
     headers: HeaderMap,
     body: Body,
-) -> Result<Json<Value>, Rejection> {
+) -> Result<SortedJson<api::ChangedRecord>, Rejection> {
     let identity = parse_identity(&identity)?;
-    let request: ResolveRequest = read(&headers, body, RESOLVE_BYTES_MAX).await?;
+    let request: api::ResolveRequest = read(&headers, body, RESOLVE_BYTES_MAX).await?;
     let fence = request.fence.map(Fence);
     let (found, author) = validate(request)?;
     let record = peek_with_fence(&gateway, &identity, fence).await?;
@@ -380,16 +330,6 @@ pub(super) async fn resolve(
     settle(&gateway, identity, record, found, author, peer.address).await
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, expecting = "struct Forgetting")]
-struct ForgetRequest {
-    by: String,
-    #[serde(default)]
-    note: Option<String>,
-    #[serde(default)]
-    fence: Option<u64>,
-}
-
 /// `POST /keys/<identity>/forget`
 pub(super) async fn forget(
     State(gateway): Shared,
@@ -397,9 +337,9 @@ pub(super) async fn forget(
     Path(identity): Path<String>,
     headers: HeaderMap,
     body: Body,
-) -> Result<Json<Value>, Rejection> {
+) -> Result<SortedJson<api::ChangedRecord>, Rejection> {
     let identity = parse_identity(&identity)?;
-    let ForgetRequest { by, note, fence } = read(&headers, body, FIND_BYTES_MAX).await?;
+    let api::ForgetRequest { by, note, fence } = read(&headers, body, FIND_BYTES_MAX).await?;
     let author = Author { by, note };
     author.check()?;
     let record = peek_with_fence(&gateway, &identity, fence.map(Fence)).await?;
@@ -413,21 +353,16 @@ async fn settle(
     found: Resolution,
     author: Author,
     remote: SocketAddr,
-) -> Result<Json<Value>, Rejection> {
-    let before = record_json(&gateway.generation.load().policy, &identity, &record);
-    let outcome = outcome_of(&found);
+) -> Result<SortedJson<api::ChangedRecord>, Rejection> {
+    let before = shown_record(&gateway.generation.load().policy, &identity, &record);
+    let outcome = outcome_of(&found).to_owned();
     let by = author.by.clone();
     let resolver = Resolver::Operator { author, remote };
     let found = Found::by_operator(found, &record);
     resolution::resolve(&gateway.fleet.handle, identity, record, found, resolver)
         .await
         .map_err(|not| rejection_of(identity, not))?;
-    Ok(Json(json!({
-        "identity": identity.to_hex(),
-        "outcome": outcome,
-        "by": by,
-        "before": before,
-    })))
+    Ok(SortedJson(api::ChangedRecord { identity: identity.to_hex(), outcome, by, before }))
 }
 
 /// Whether a record in this state may be resolvable. The store's clock decides if a lease has expired.
@@ -450,11 +385,11 @@ fn rejection_of(identity: Identity, not: NotResolved) -> Rejection {
 }
 
 /// Reports all invalid fields together.
-fn validate(request: ResolveRequest) -> Result<(Resolution, Author), Rejection> {
+fn validate(request: api::ResolveRequest) -> Result<(Resolution, Author), Rejection> {
     let author = Author { by: request.by, note: request.note };
     let mut errors = author.errors();
     let found = match (request.outcome, request.answer) {
-        (outcome, None) => Some(outcome.without_answer()),
+        (outcome, None) => Some(without_answer(outcome)),
         (RequestedOutcome::NeverHappened, Some(_)) => {
             errors.push(FieldError::new("answer", "is for the outcome `completed` only"));
             None
@@ -469,7 +404,7 @@ fn validate(request: ResolveRequest) -> Result<(Resolution, Author), Rejection> 
     }
 }
 
-fn parse_answer(request: SuppliedAnswer, errors: &mut Vec<FieldError>) -> Option<Answer> {
+fn parse_answer(request: api::SuppliedAnswer, errors: &mut Vec<FieldError>) -> Option<Answer> {
     let before = errors.len();
     if !(200..=599).contains(&request.status) {
         errors.push(FieldError::new("answer.status", "must be from 200 to 599"));
@@ -546,7 +481,7 @@ async fn peek_with_fence(
 }
 
 /// A record without its owner token and body.
-fn record_json(policy: &PolicySet, identity: &Identity, record: &Record) -> Value {
+fn shown_record(policy: &PolicySet, identity: &Identity, record: &Record) -> api::Record {
     let unreadable = is_unreadable(record);
     // This machine's clock is only for display. The store decides by its own.
     let resolvable = is_unsettled(record, now());
@@ -564,29 +499,30 @@ fn record_json(policy: &PolicySet, identity: &Identity, record: &Record) -> Valu
         RecordState::Completed { answer, .. } => (None, Some(answer_summary(answer))),
         RecordState::Unknown { answer, .. } => (None, answer.as_ref().map(answer_summary)),
         RecordState::Tombstone { status, reason, .. } => {
-            let status = (*reason != TombstoneReason::Resolved).then_some(status);
-            (Some(reason.as_str()), Some(json!({ "status": status, "kept": false })))
+            let status = (*reason != TombstoneReason::Resolved).then_some(*status);
+            (Some(reason.as_str()), Some(api::AnswerSummary::NotKept { status, kept: false }))
         }
         RecordState::Claimed { .. }
         | RecordState::Dispatched { .. }
         | RecordState::Expired { .. } => (None, None),
     };
-    json!({
-        "identity": identity.to_hex(),
-        "operation": operation_of(&record.claim.owner, policy).map(Operation::as_str),
-        "key": null,
-        "request": null,
-        "state": record.state_name().as_str(),
-        "reason": reason.or(tombstone),
-        "resolvable": resolvable,
-        "since": format_timestamp(since),
-        "reserved_at": format_timestamp(record.reserved_at),
-        "lease_until": lease_until.and_then(format_timestamp),
-        "expires_at": format_timestamp(record.expires_at).filter(|_| !unreadable),
-        "fence": fence_of(record).map(|fence| fence.0),
-        "trace_id": trace_id_of(record),
-        "answer": answer,
-    })
+    api::Record {
+        identity: identity.to_hex(),
+        operation: operation_of(&record.claim.owner, policy).map(|name| name.as_str().to_owned()),
+        key: None,
+        request: None,
+        resolved: None,
+        state: api::StateName(record.state_name().as_str().to_owned()),
+        reason: reason.or(tombstone).map(str::to_owned),
+        resolvable,
+        since: timestamp(since),
+        reserved_at: timestamp(record.reserved_at),
+        lease_until: lease_until.and_then(timestamp),
+        expires_at: timestamp(record.expires_at).filter(|_| !unreadable),
+        fence: fence_of(record).map(|fence| fence.0),
+        trace_id: trace_id_of(record).map(str::to_owned),
+        answer,
+    }
 }
 
 /// The trace id of the executed request.
@@ -596,13 +532,12 @@ fn trace_id_of(record: &Record) -> Option<&str> {
 }
 
 /// Omits the body and the header values, which may be confidential.
-fn answer_summary(answer: &Answer) -> Value {
-    let names = answer.headers.iter().map(|(name, _)| name.as_str());
-    let names: Vec<&str> = names.filter(|name| !headers::is_record_metadata(name)).collect();
-    json!({
-        "status": answer.status,
-        "kept": true,
-        "headers": names,
-        "body_bytes": answer.body.len(),
-    })
+fn answer_summary(answer: &Answer) -> api::AnswerSummary {
+    let names = answer.headers.iter().map(|(name, _)| name);
+    api::AnswerSummary::Kept {
+        status: answer.status,
+        kept: true,
+        headers: names.filter(|name| !headers::is_record_metadata(name)).cloned().collect(),
+        body_bytes: answer.body.len(),
+    }
 }

@@ -7,22 +7,22 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use http::HeaderMap;
+use oncegate_admin_api::internal::{self as api, LabelsFilter, LabelsRequest, Progress};
 use oncegate_core::{
-    Identity, Record, State as RecordState, Timestamp, TombstoneReason, UnknownReason, hex, unhex,
+    Identity, Record, State as RecordState, Timestamp, TombstoneReason, hex, unhex,
 };
 use oncegate_store::ScanFilter;
-use serde::Deserialize;
-use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use super::rejection::{Rejection, read};
+use super::sorted_json::SortedJson;
 use super::unknown::parse_time;
+use super::values::{by_name, timestamp};
 use super::walk::{OperationNames, Walk, with_labels};
-use crate::base::clock::{format_timestamp, now};
+use crate::base::clock::now;
 use crate::base::owner;
 use crate::exchange::gateway::Gateway;
 use crate::fleet::resolution::{fence_of, is_unsettled, reason_of, rules_of};
@@ -31,34 +31,11 @@ use crate::records::label::{KeyDigest, Label, has_several_kinds};
 /// Room for 100,000 digests.
 const REQUEST_BYTES_MAX: usize = 4 << 20;
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, expecting = "an object")]
-struct LabelsRequest {
-    state: Which,
-    /// Only records with one of these key digests, and those that `began` selects.
-    #[serde(default)]
-    key_digests: Option<Vec<String>>,
-    #[serde(default)]
-    operation: Option<String>,
-    /// With `key_digests`: also the records of `operation` that were reserved between these times.
-    #[serde(default)]
-    began: Option<(String, String)>,
-    #[serde(default)]
-    from: Option<String>,
-}
-
-#[derive(Clone, Copy, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-enum Which {
-    Unknown,
-    All,
-}
-
 pub(super) async fn list(
     State(gateway): State<Arc<Gateway>>,
     headers: HeaderMap,
     body: Body,
-) -> Result<Json<Value>, Rejection> {
+) -> Result<SortedJson<api::LabelsPage>, Rejection> {
     let LabelsRequest { state, key_digests, operation, began, from } =
         read(&headers, body, REQUEST_BYTES_MAX).await?;
     let generation = gateway.generation.load_full();
@@ -72,8 +49,8 @@ pub(super) async fn list(
         None => None,
     };
     let filter = match state {
-        Which::Unknown => ScanFilter::Unknown,
-        Which::All => ScanFilter::All,
+        LabelsFilter::Unknown => ScanFilter::Unknown,
+        LabelsFilter::All => ScanFilter::All,
     };
 
     let mut walk = Walk::new(&gateway, filter, from);
@@ -91,7 +68,7 @@ pub(super) async fn list(
                 label.as_ref().is_some_and(|label| is_in_range || wanted.contains(&label.key))
             });
             if is_wanted {
-                records.push(record_json(identity, record, name, label.as_ref()));
+                records.push(labelled_record(identity, record, name, label.as_ref()));
             }
         }
     }
@@ -102,18 +79,18 @@ pub(super) async fn list(
             && has_several_kinds(&route.matcher)
     });
     let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-    Ok(Json(json!({
-        "namespace": gateway.namespace,
-        "at": format_timestamp(now()),
-        "after_ms": rules.upstream_timeout.map(|_| millis(rules.export_after())),
-        "upstream_timeout_ms": rules.upstream_timeout.map(millis),
-        "repeats_unknown": rules.repeats_unknown,
-        "several_kinds": several_kinds,
-        "scanned": walk.scanned,
-        "unlabelled": unlabelled,
-        "records": records,
-        "next": walk.next,
-    })))
+    Ok(SortedJson(api::LabelsPage {
+        namespace: gateway.namespace.clone(),
+        at: timestamp(now()),
+        after_ms: rules.upstream_timeout.map(|_| millis(rules.export_after())),
+        upstream_timeout_ms: rules.upstream_timeout.map(millis),
+        repeats_unknown: rules.repeats_unknown,
+        several_kinds: Some(several_kinds),
+        scanned: walk.scanned as u64,
+        unlabelled: by_name(unlabelled),
+        records,
+        next: walk.next,
+    }))
 }
 
 fn parse_digests(texts: &[String]) -> Result<HashSet<KeyDigest>, Rejection> {
@@ -129,50 +106,53 @@ pub(super) fn parse_digest(text: &str) -> Result<KeyDigest, &'static str> {
     digest.ok_or("must be 32 hexadecimal digits")
 }
 
-fn record_json(
+fn labelled_record(
     identity: &Identity,
     record: &Record,
     operation: Option<&str>,
     label: Option<&Label>,
-) -> Value {
+) -> api::LabelledRecord {
     let (outcome, since) = outcome_of(record);
     let token = &record.claim.owner;
     // As for probes: an earlier release may have forwarded another key for a superseded record.
     let is_forwarded =
         label.is_some_and(|label| label.is_forwarded) && !owner::is_superseded(token);
-    json!({
-        "identity": identity.to_hex(),
-        "operation": operation,
-        "fence": fence_of(record).map(|fence| fence.0),
+    let reason = reason_of(record).filter(|_| outcome == Progress::Unknown);
+    api::LabelledRecord {
+        identity: identity.to_hex(),
+        operation: operation.map(str::to_owned),
+        fence: fence_of(record).map(|fence| fence.0),
         // A digest, because the token is the right to change the record.
-        "execution": hex(&Sha256::digest(owner::execution_of(token))[..12]),
-        "outcome": outcome,
-        "reason": reason_of(record).filter(|_| outcome == "unknown").map(UnknownReason::as_str),
-        "reserved_at": format_timestamp(record.reserved_at),
-        "since": format_timestamp(since),
-        "key_digest": label.map(|label| hex(&label.key)),
-        "kind_digest": label.and_then(|label| label.kind).map(|kind| hex(&kind)),
-        "request": label.and_then(|label| label.request.as_deref()),
-        "forwarded": is_forwarded,
-        "key": label.and_then(|label| label.kept.as_ref()).map(|kept| kept.key.expose()),
-    })
+        execution: hex(&Sha256::digest(owner::execution_of(token))[..12]),
+        outcome,
+        reason: reason.map(|reason| reason.as_str().to_owned()),
+        reserved_at: timestamp(record.reserved_at),
+        since: timestamp(since),
+        key_digest: label.map(|label| hex(&label.key)),
+        kind_digest: label.and_then(|label| label.kind).map(|kind| hex(&kind)),
+        request: label.and_then(|label| label.request.clone()),
+        forwarded: is_forwarded,
+        key: label.and_then(|label| label.kept.as_ref()).map(|kept| kept.key.expose().to_owned()),
+    }
 }
 
 /// What is known about the execution, and since when.
-fn outcome_of(record: &Record) -> (&'static str, Timestamp) {
-    let by_status = |status: u16| if (200..300).contains(&status) { "succeeded" } else { "ended" };
+fn outcome_of(record: &Record) -> (Progress, Timestamp) {
+    let by_status = |status: u16| {
+        if (200..300).contains(&status) { Progress::Succeeded } else { Progress::Ended }
+    };
     match &record.state {
-        RecordState::Unknown { at, .. } => ("unknown", *at),
+        RecordState::Unknown { at, .. } => (Progress::Unknown, *at),
         RecordState::Dispatched { lease_until } if is_unsettled(record, now()) => {
-            ("unknown", *lease_until)
+            (Progress::Unknown, *lease_until)
         }
         RecordState::Claimed { .. } | RecordState::Dispatched { .. } => {
-            ("running", record.reserved_at)
+            (Progress::Running, record.reserved_at)
         }
         RecordState::Completed { at, answer } => (by_status(answer.status), *at),
         RecordState::Tombstone { at, status, reason } if *reason != TombstoneReason::Resolved => {
             (by_status(*status), *at)
         }
-        RecordState::Tombstone { at, .. } | RecordState::Expired { at } => ("ended", *at),
+        RecordState::Tombstone { at, .. } | RecordState::Expired { at } => (Progress::Ended, *at),
     }
 }

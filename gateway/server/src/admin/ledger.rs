@@ -9,22 +9,22 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::{RawQuery, State};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use http::{HeaderValue, Response, header};
+use oncegate_admin_api::internal as api;
 use oncegate_store::{Error, LEDGER_HOURS, LedgerPage};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::rejection::{Rejection, failed, log_failure, number, query};
-use super::status::mode_name;
+use super::sorted_json::SortedJson;
+use super::values::{by_name, mode_name, time};
 use crate::base::clock::from_seconds;
 use crate::base::outcome::Outcome;
 use crate::exchange::gateway::Gateway;
 use crate::fleet::ledger::hour_of;
-use crate::rules::epoch::format_time;
 
 /// The minimum sample for a verdict on a shadow route.
 const REQUESTS_MIN: u64 = 100;
@@ -99,15 +99,15 @@ fn add(sum: &mut LedgerPage, page: LedgerPage) {
     }
 }
 
-fn hour_start(hour: u64) -> String {
-    format_time(from_seconds(hour * 3600))
+fn hour_start(hour: u64) -> api::Time {
+    time(from_seconds(hour * 3600))
 }
 
 /// The counters of one operation.
 #[derive(Default)]
-struct Counts<'a>(BTreeMap<&'a str, u64>);
+struct OperationCounts<'a>(BTreeMap<&'a str, u64>);
 
-impl<'a> Counts<'a> {
+impl<'a> OperationCounts<'a> {
     /// Splits a page by operation.
     fn of(page: &'a LedgerPage) -> BTreeMap<&'a str, Self> {
         let mut operations = BTreeMap::<&str, Self>::new();
@@ -139,6 +139,7 @@ pub(super) async fn show(
         &mut [("hours", &mut number(&mut hours, 1..=LEDGER_HOURS)), ("by", &mut parse_by)],
     )?;
     let mut sums = Sums::of(gateway, hours, by);
+    // The fields of `api::Ledger`.
     let head = format!("{{\"from\":{},\"hours\":[", json!(hour_start(sums.from)));
     // Read the first period now. After the response has begun, a store error can only abort it.
     let first = sums.next().await.map_err(failed)?;
@@ -158,63 +159,63 @@ pub(super) async fn show(
 }
 
 fn period_json((since, page): &(u64, LedgerPage)) -> Bytes {
-    let operations: Vec<Value> =
-        Counts::of(page).iter().map(|(operation, counts)| entry(operation, counts)).collect();
-    json!({ "hour": hour_start(*since), "operations": operations }).to_string().into()
+    let operations = OperationCounts::of(page)
+        .iter()
+        .map(|(operation, counts)| entry(operation, counts))
+        .collect();
+    json!(api::LedgerPeriod { hour: hour_start(*since), operations }).to_string().into()
 }
 
-fn entry(operation: &str, counts: &Counts<'_>) -> Value {
+fn entry(operation: &str, counts: &OperationCounts<'_>) -> api::LedgerEntry {
     use Outcome::{Expired, InProgress, Mismatch, Replayed, Tombstone};
-    let outcomes: BTreeMap<&str, u64> = Outcome::ALL
+    let outcomes = Outcome::ALL
         .into_iter()
         .flat_map(|outcome| [outcome.name(false), outcome.name(true)])
         .map(|name| (name, counts.get(name)))
-        .filter(|(_, number)| *number > 0)
-        .collect();
-    let amounts: BTreeMap<&str, f64> = counts
+        .filter(|(_, number)| *number > 0);
+    let amounts = counts
         .0
         .iter()
-        .filter_map(|(name, sum)| Some((name.strip_prefix("amount-")?, *sum as f64 / 1e3)))
-        .collect();
-    json!({
-        "operation": operation,
-        "executions": counts.get("executions"),
-        "replays": counts.outcomes(false, &[Replayed]),
-        "refusals": counts.outcomes(false, &[InProgress, Mismatch, Tombstone, Expired]),
-        "saved_seconds": counts.get("saved-ms") as f64 / 1e3,
-        "amounts": amounts,
-        "outcomes": outcomes,
-    })
+        .filter_map(|(name, sum)| Some((name.strip_prefix("amount-")?, *sum as f64 / 1e3)));
+    api::LedgerEntry {
+        operation: operation.to_owned(),
+        executions: counts.get("executions"),
+        replays: counts.outcomes(false, &[Replayed]),
+        refusals: counts.outcomes(false, &[InProgress, Mismatch, Tombstone, Expired]),
+        saved_seconds: counts.get("saved-ms") as f64 / 1e3,
+        amounts: by_name(amounts),
+        outcomes: by_name(outcomes),
+    }
 }
 
 /// `GET /shadow`
 pub(super) async fn shadow(
     State(gateway): State<Arc<Gateway>>,
     RawQuery(raw_query): RawQuery,
-) -> Result<Json<Value>, Rejection> {
+) -> Result<SortedJson<api::ShadowReport>, Rejection> {
     let mut hours = 7 * 24;
     query(raw_query.as_deref(), &mut [("hours", &mut number(&mut hours, 1..=LEDGER_HOURS))])?;
     let mut sums = Sums::of(Arc::clone(&gateway), hours, By::Total);
     let total = sums.next().await.map_err(failed)?;
     let (_, total) = total.unwrap_or_default();
-    let counted = Counts::of(&total);
+    let counted = OperationCounts::of(&total);
     let generation = gateway.generation.load_full();
     let guarded = generation.policy.routes.iter().filter_map(|route| {
         let mode = mode_name(route.guard.as_ref()?.mode);
         Some((route.operation.as_str(), mode))
     });
-    let nothing = Counts::default();
-    let routes: Vec<Value> = guarded
+    let nothing = OperationCounts::default();
+    let routes = guarded
         .map(|(operation, mode)| {
             shadow_verdict(operation, mode, counted.get(operation).unwrap_or(&nothing))
         })
-        .filter(|route| route["mode"] == "shadow" || route["requests"] != 0)
+        .filter(|route| route.mode == "shadow" || route.requests != 0)
         .collect();
-    Ok(Json(json!({ "from": hour_start(sums.from), "routes": routes })))
+    Ok(SortedJson(api::ShadowReport { from: hour_start(sums.from), routes }))
 }
 
 /// The statistics of one operation, and whether it can be enforced.
-fn shadow_verdict(operation: &str, mode: &str, counts: &Counts<'_>) -> Value {
+fn shadow_verdict(operation: &str, mode: &str, counts: &OperationCounts<'_>) -> api::ShadowRoute {
     use Outcome::{
         Expired, InProgress, Internal, Invalid, Mismatch, PluginError, Refused, Replayed,
     };
@@ -247,47 +248,47 @@ fn shadow_verdict(operation: &str, mode: &str, counts: &Counts<'_>) -> Value {
     }
     let (enforce, because) = if requests < REQUESTS_MIN {
         let few = format!("{requests} requests were seen, and {REQUESTS_MIN} are needed");
-        ("wait", [vec![few], against].concat())
+        (api::ShadowVerdict::Wait, [vec![few], against].concat())
     } else if against.is_empty() {
         (
-            "yes",
+            api::ShadowVerdict::Yes,
             vec![
                 format!("{duplicates} repeats would not have been executed again"),
                 format!("{twice} of them were answered as if executed twice"),
             ],
         )
     } else {
-        ("no", against)
+        (api::ShadowVerdict::No, against)
     };
-    json!({
-        "operation": operation,
-        "mode": mode,
-        "requests": requests,
-        "duplicates": duplicates,
-        "refusals": refusals,
-        "answers": { "same": same, "other": twice, "other_derived": other_derived },
-        "not_judged": not_judged,
-        "enforce": enforce,
-        "because": because,
-    })
+    api::ShadowRoute {
+        operation: operation.to_owned(),
+        mode: mode.to_owned(),
+        requests,
+        duplicates,
+        refusals: by_name(refusals),
+        answers: api::RepeatedAnswers { same, other: twice, other_derived },
+        not_judged,
+        enforce,
+        because,
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn judge(counts: &[(&str, u64)]) -> (String, String) {
+    fn judge(counts: &[(&str, u64)]) -> (api::ShadowVerdict, String) {
         let page = counts.iter().map(|(name, number)| (format!("pay/{name}"), *number)).collect();
-        let route = shadow_verdict("pay", "shadow", &Counts::of(&page)["pay"]);
-        (route["enforce"].as_str().expect("a word").to_owned(), route["because"].to_string())
+        let route = shadow_verdict("pay", "shadow", &OperationCounts::of(&page)["pay"]);
+        (route.enforce, route.because.join("; "))
     }
 
     #[test]
     fn enforcing_needs_enough_requests_and_no_refusals() {
         let fresh = ("shadow-fresh", 500);
         let repeats = [fresh, ("shadow-replayed", 20), ("again-client-other", 20)];
-        assert_eq!(judge(&repeats).0, "yes");
-        assert_eq!(judge(&[("shadow-fresh", 99)]).0, "wait");
+        assert_eq!(judge(&repeats).0, api::ShadowVerdict::Yes);
+        assert_eq!(judge(&[("shadow-fresh", 99)]).0, api::ShadowVerdict::Wait);
         for (name, words) in [
             ("shadow-invalid", "`invalid`"),
             ("shadow-mismatch", "`mismatch`"),
@@ -295,7 +296,7 @@ mod tests {
             ("shadow-store-error", "the store or a plugin"),
         ] {
             let (enforce, because) = judge(&[fresh, (name, 10)]);
-            assert_eq!(enforce, "no", "{name}");
+            assert_eq!(enforce, api::ShadowVerdict::No, "{name}");
             assert!(because.contains(words), "{name}: {because}");
         }
     }

@@ -3,10 +3,10 @@
 use std::collections::HashSet;
 use std::time::SystemTime;
 
+use oncegate_admin_api::internal::{Level, RouteWarning};
 use oncegate_plugin_host::internal::cut_reads;
 use oncegate_policy::Mode;
 use oncegate_policy::internal::Route;
-use serde_json::{Value, json};
 
 use crate::exchange::gateway::Gateway;
 use crate::rules::generation::Generation;
@@ -16,33 +16,14 @@ const FALLEN_BACK: &str = "This route has fallen back from exactly once to at mo
     answered with a success and did not confirm the receipt. Repair the upstream. Then load the route \
     once without `receipts`, and once more with it.";
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Level {
-    AtMostOnce,
-    ExactlyOnce,
-    /// The route has `receipts`, and the gateways no longer rely on them.
-    FallenBack,
-}
-
-impl Level {
-    /// `None` for a route that promises nothing: it has no guard, or is in shadow mode.
-    pub(super) fn of(gateway: &Gateway, route: &Route) -> Option<Self> {
-        route.guard.as_ref().filter(|guard| guard.mode == Mode::Enforce)?;
-        Some(match route.has_receipts() {
-            false => Self::AtMostOnce,
-            true if gateway.fleet.receipts.is_distrusted(&route.operation) => Self::FallenBack,
-            true => Self::ExactlyOnce,
-        })
-    }
-
-    /// The stable name in the admin API.
-    pub(super) fn as_str(self) -> &'static str {
-        match self {
-            Self::AtMostOnce => "at-most-once",
-            Self::ExactlyOnce => "exactly-once",
-            Self::FallenBack => "fallen-back",
-        }
-    }
+/// `None` for a route that promises nothing: it has no guard, or is in shadow mode.
+pub(super) fn of(gateway: &Gateway, route: &Route) -> Option<Level> {
+    route.guard.as_ref().filter(|guard| guard.mode == Mode::Enforce)?;
+    Some(match route.has_receipts() {
+        false => Level::AtMostOnce,
+        true if gateway.fleet.receipts.is_distrusted(&route.operation) => Level::FallenBack,
+        true => Level::ExactlyOnce,
+    })
 }
 
 /// The operation of each route with receipts, and whether it has fallen back.
@@ -52,18 +33,22 @@ pub(super) fn with_receipts<'a>(
 ) -> Vec<(&'a str, bool)> {
     let mut found = Vec::new();
     for route in &generation.policy.routes {
-        match Level::of(gateway, route) {
+        match of(gateway, route) {
             Some(Level::ExactlyOnce) => found.push((route.operation.as_str(), false)),
             Some(Level::FallenBack) => found.push((route.operation.as_str(), true)),
-            Some(Level::AtMostOnce) | None => {}
+            Some(Level::AtMostOnce | Level::Other) | None => {}
         }
     }
     found
 }
 
 /// `route_warnings` of `GET /status`.
-pub(super) fn warnings(gateway: &Gateway, generation: &Generation) -> Vec<Value> {
-    let warning = |operation: &str, code: &str, detail: &str| json!({ "operation": operation, "code": code, "detail": detail });
+pub(super) fn warnings(gateway: &Gateway, generation: &Generation) -> Vec<RouteWarning> {
+    let warning = |operation: &str, code: &str, detail: &str| RouteWarning {
+        operation: operation.to_owned(),
+        code: code.to_owned(),
+        detail: detail.to_owned(),
+    };
     let mut all = Vec::new();
     for (operation, _) in with_receipts(gateway, generation).into_iter().filter(|(_, is)| *is) {
         all.push(warning(operation, "receipts-distrusted", FALLEN_BACK));

@@ -3,7 +3,6 @@
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,68 +12,46 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures::stream;
 use http::{HeaderMap, HeaderValue, header};
+use oncegate_admin_api::internal::{
+    FieldError, RECORDING_BYTES_MAX, RECORDING_REQUESTS_MAX, RECORDING_SECONDS_MAX,
+    RecordingRequest,
+};
 use oncegate_http::Peer;
 use oncegate_policy::Recordable;
-use serde::Deserialize;
 use tokio::time::Instant;
 
-use super::rejection::{FieldError, Rejection, read};
+use super::rejection::{Rejection, read};
 use crate::exchange::gateway::Gateway;
 use crate::records::overload::Charge;
 use crate::telemetry::audit::Author;
 use crate::telemetry::recording::{CaptureQueue, LineWriter};
 
-/// The allowed ranges of a recording's limits.
-const REQUESTS: RangeInclusive<u64> = 1..=100_000;
-const BYTES: RangeInclusive<u64> = 1..=1 << 30;
-const SECONDS: RangeInclusive<u64> = 1..=24 * 60 * 60;
 const BODY_BYTES_MAX: usize = 16 << 10;
 
-#[derive(Deserialize)]
-// The error for a body that is no object names the type. `expecting` keeps that text stable.
-#[serde(deny_unknown_fields, expecting = "struct Asked")]
-pub(super) struct RecordingRequest {
-    by: String,
-    #[serde(default)]
-    note: Option<String>,
-    #[serde(default)]
-    bodies: bool,
-    /// Records only this operation.
-    #[serde(default)]
-    operation: Option<String>,
-    requests: u64,
-    bytes: u64,
-    seconds: u64,
-}
-
-impl RecordingRequest {
-    fn check(&self, gateway: &Gateway) -> Result<(), Rejection> {
-        let generation = gateway.generation.load();
-        let limits = [
-            ("requests", self.requests, REQUESTS),
-            ("bytes", self.bytes, BYTES),
-            ("seconds", self.seconds, SECONDS),
-        ];
-        let beyond = limits.into_iter().filter(|(_, request, range)| !range.contains(request));
-        let mut errors: Vec<FieldError> = beyond
-            .map(|(field, _, range)| {
-                FieldError::new(field, format!("must be from {} to {}", range.start(), range.end()))
-            })
-            .collect();
-        if let Some(operation) = &self.operation {
-            let mut routes = generation.policy.routes.iter().filter(|route| route.guard.is_some());
-            if !routes.any(|route| route.operation.as_str() == operation) {
-                errors.push(FieldError::new("operation", "must be one of a guarded route"));
-            }
+fn check(request: &RecordingRequest, gateway: &Gateway) -> Result<(), Rejection> {
+    let generation = gateway.generation.load();
+    let limits = [
+        ("requests", request.requests, RECORDING_REQUESTS_MAX),
+        ("bytes", request.bytes, RECORDING_BYTES_MAX),
+        ("seconds", request.seconds, RECORDING_SECONDS_MAX),
+    ];
+    let beyond = limits.into_iter().filter(|(_, value, max)| !(1..=*max).contains(value));
+    let mut errors: Vec<FieldError> = beyond
+        .map(|(field, _, max)| FieldError::new(field, format!("must be from 1 to {max}")))
+        .collect();
+    if let Some(operation) = &request.operation {
+        let mut routes = generation.policy.routes.iter().filter(|route| route.guard.is_some());
+        if !routes.any(|route| route.operation.as_str() == operation) {
+            errors.push(FieldError::new("operation", "must be one of a guarded route"));
         }
-        if !errors.is_empty() {
-            return Err(Rejection::Invalid(errors));
-        }
-        match (generation.recording.allow, self.bodies) {
-            (Recordable::Bodies, _) | (Recordable::Heads, false) => Ok(()),
-            (Recordable::Off, false) => Err(Rejection::NotRecorded("heads")),
-            (Recordable::Off | Recordable::Heads, true) => Err(Rejection::NotRecorded("bodies")),
-        }
+    }
+    if !errors.is_empty() {
+        return Err(Rejection::Invalid(errors));
+    }
+    match (generation.recording.allow, request.bodies) {
+        (Recordable::Bodies, _) | (Recordable::Heads, false) => Ok(()),
+        (Recordable::Off, false) => Err(Rejection::NotRecorded("heads")),
+        (Recordable::Off | Recordable::Heads, true) => Err(Rejection::NotRecorded("bodies")),
     }
 }
 
@@ -88,7 +65,7 @@ pub(super) async fn record(
     let mut request: RecordingRequest = read(&headers, body, BODY_BYTES_MAX).await?;
     let author = Author { by: std::mem::take(&mut request.by), note: request.note.take() };
     author.check()?;
-    request.check(&gateway)?;
+    check(&request, &gateway)?;
     let lines = Lines::begin(gateway, request, &author, peer.address).await?;
     let lines = stream::unfold(lines, |mut lines| async move {
         let line = lines.next().await?;

@@ -8,21 +8,15 @@ use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use http_body_util::{BodyExt, Limited};
+use oncegate_admin_api::internal::{self as api, BY_CHARS_MAX, FieldError, NOTE_CHARS_MAX};
 use oncegate_core::{Fence, Identity, StateName};
 use oncegate_store::{Certainty, Error, ErrorKind};
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::telemetry::audit::Author;
 
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// A field of a request, and the rule that it breaks.
-#[derive(Clone, Debug)]
-pub(crate) struct FieldError {
-    field: String,
-    rule: String,
-}
 
 /// An error response of the admin API.
 #[derive(Debug)]
@@ -39,8 +33,8 @@ pub(crate) enum Rejection {
     /// Holds the limit in bytes.
     TooLarge(usize),
     NoRecord(Identity),
-    /// There is no record, and this resolution has removed one. Holds the member `resolved`.
-    Removed(Identity, Value),
+    /// There is no record, and this resolution has removed one.
+    Removed(Identity, Box<api::Resolved>),
     /// No identity begins with these digits.
     NoRecordBegins(String),
     /// A record in this state cannot be resolved.
@@ -180,8 +174,8 @@ impl Rejection {
                 identity.to_hex()
             ),
             Self::Removed(identity, resolved) => {
-                let [outcome, by, at] =
-                    ["outcome", "by", "at"].map(|name| resolved[name].as_str().unwrap_or("-"));
+                let api::Resolved { outcome, by, at, .. } = &**resolved;
+                let at = at.as_ref().map_or("-", |at| at.0.as_str());
                 let identity = identity.to_hex();
                 format!("There is no record for {identity}: it was resolved as {outcome} by {by}, at {at}.")
             }
@@ -219,27 +213,26 @@ impl Rejection {
 impl IntoResponse for Rejection {
     fn into_response(self) -> Response {
         let (status, code, title) = self.row();
-        let mut body = json!({
-            "type": format!("urn:oncegate:problem:{code}"),
-            "title": title,
-            "status": status.as_u16(),
-            "code": code,
-            "detail": self.detail(),
-        });
+        let mut problem = api::Problem {
+            type_uri: format!("urn:oncegate:problem:{code}"),
+            title: title.to_owned(),
+            status: status.as_u16(),
+            code: code.to_owned(),
+            detail: self.detail(),
+            ..api::Problem::default()
+        };
+        let name = |state: &StateName| Some(api::StateName(state.as_str().to_owned()));
         match &self {
-            Self::Invalid(errors) => {
-                let all = errors.iter().map(|f| json!({ "field": f.field, "rule": f.rule }));
-                body["errors"] = all.collect();
-            }
-            Self::Settled(state) => body["state"] = state.as_str().into(),
+            Self::Invalid(errors) => problem.errors.clone_from(errors),
+            Self::Settled(state) => problem.state = name(state),
             Self::OtherFence(state, fence) => {
-                body["fence"] = fence.map_or(Value::Null, |fence| fence.0.into());
-                body["state"] = state.as_str().into();
+                problem.fence = Some(fence.map(|fence| fence.0));
+                problem.state = name(state);
             }
-            Self::NoRecord(identity) => body["identity"] = identity.to_hex().into(),
+            Self::NoRecord(identity) => problem.identity = Some(identity.to_hex()),
             Self::Removed(identity, resolved) => {
-                body["identity"] = identity.to_hex().into();
-                body["resolved"] = resolved.clone();
+                problem.identity = Some(identity.to_hex());
+                problem.resolved = Some((**resolved).clone());
             }
             Self::NoRecordBegins(_)
             | Self::NoToken
@@ -262,7 +255,7 @@ impl IntoResponse for Rejection {
         }
         const PROBLEM: HeaderValue = HeaderValue::from_static("application/problem+json");
         let mut response =
-            (status, [(header::CONTENT_TYPE, PROBLEM)], body.to_string()).into_response();
+            (status, [(header::CONTENT_TYPE, PROBLEM)], json!(problem).to_string()).into_response();
         if let Self::NoToken = self {
             let bearer = HeaderValue::from_static("Bearer");
             response.headers_mut().insert(header::WWW_AUTHENTICATE, bearer);
@@ -273,18 +266,10 @@ impl IntoResponse for Rejection {
     }
 }
 
-impl FieldError {
-    pub(crate) fn new(field: impl Into<String>, rule: impl Into<String>) -> Self {
-        Self { field: field.into(), rule: rule.into() }
-    }
-}
-
 impl Author {
-    /// The maximum characters of `by` and of `note`.
-    const MAX: (usize, usize) = (128, 1024);
-
     pub(crate) fn errors(&self) -> Vec<FieldError> {
-        let by = [("by", Some(&self.by), Self::MAX.0), ("note", self.note.as_ref(), Self::MAX.1)];
+        let by =
+            [("by", Some(&self.by), BY_CHARS_MAX), ("note", self.note.as_ref(), NOTE_CHARS_MAX)];
         let given = by.into_iter().filter_map(|(field, text, max)| Some((field, text?, max)));
         let bad = |text: &str, max: usize| {
             !(1..=max).contains(&text.chars().count())

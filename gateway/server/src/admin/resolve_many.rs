@@ -6,79 +6,39 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::{Extension, State};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::HeaderMap;
+use oncegate_admin_api::internal::{
+    Attempt, AttemptResult, ExportRange, FieldError, RESOLVE_KEYS_MAX, RequestedOutcome,
+    ResolveManyRequest, ResolvedMany, SeenRecord,
+};
 use oncegate_core::internal::evidence::Evidence;
 use oncegate_core::{Fence, Identity, Record, State as RecordState};
 use oncegate_http::Peer;
 use oncegate_store::Error;
-use serde::Deserialize;
-use serde_json::{Value, json};
 
-use super::keys::{RequestedOutcome, may_be_unsettled, parse_identity};
+use super::keys::{may_be_unsettled, parse_identity, without_answer};
 use super::labels::parse_digest;
-use super::rejection::{FieldError, Rejection, failed, read};
+use super::rejection::{Rejection, failed, read};
+use super::sorted_json::SortedJson;
 use super::unknown::parse_time;
 use super::walk::COMMANDS_AT_ONCE;
 use crate::base::clock::now;
 use crate::exchange::gateway::Gateway;
-use crate::fleet::resolution::{
-    self, Found, NotResolved, Resolver, fence_of, is_unreadable, outcome_of,
-};
+use crate::fleet::resolution::{self, Found, NotResolved, Resolver, fence_of, is_unreadable};
 use crate::telemetry::audit::Author;
 
-const KEYS_MAX: usize = 1000;
 const REQUEST_BYTES_MAX: usize = 1 << 20;
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, expecting = "an object")]
-struct ManyRequest {
-    keys: Vec<NamedKey>,
-    outcome: RequestedOutcome,
-    by: String,
-    #[serde(default)]
-    note: Option<String>,
-    #[serde(default)]
-    export: Option<Export>,
-}
-
-/// An export of the upstream's executions that lacks the keys. See [`Evidence::Export`].
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, expecting = "an object with `since` and `until`")]
-struct Export {
-    since: String,
-    until: String,
-    #[serde(default)]
-    after_ms: Option<u64>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, expecting = "an object with `identity` and `fence`")]
-struct NamedKey {
-    identity: String,
-    /// Required. Lists show `null` for an unreadable record.
-    #[serde(deserialize_with = "Option::deserialize")]
-    fence: Option<u64>,
-    /// With `export`: the digest of the key that was searched there.
-    #[serde(default)]
-    key_digest: Option<String>,
-}
-
-const RESOLVED: &str = "resolved";
-const MOVED_ON: &str = "moved-on";
-const NO_RECORD: &str = "no-record";
-const FAILED: &str = "failed";
 
 pub(super) async fn resolve(
     State(gateway): State<Arc<Gateway>>,
     Extension(peer): Extension<Arc<Peer>>,
     headers: HeaderMap,
     body: Body,
-) -> Result<Json<Value>, Rejection> {
-    let ManyRequest { keys, outcome, by, note, export } =
+) -> Result<SortedJson<ResolvedMany>, Rejection> {
+    let ResolveManyRequest { keys, outcome, by, note, export } =
         read(&headers, body, REQUEST_BYTES_MAX).await?;
     let author = Author { by, note };
     let evidence = export.map(|export| evidence_of(&export, &keys, outcome)).transpose()?;
@@ -94,37 +54,34 @@ pub(super) async fn resolve(
         let Ok(record) = record else { continue };
         let found = match &evidence {
             Some(evidence) => Found::Free(evidence[n], *fence),
-            None => Found::by_operator(outcome.without_answer(), &record),
+            None => Found::by_operator(without_answer(outcome), &record),
         };
         records.push((*identity, record, found));
     }
 
-    let outcome = outcome_of(&outcome.without_answer());
     let resolver = Resolver::Operator { author, remote: peer.address };
     let tried = resolution::resolve_many(&gateway.fleet.handle, records, resolver).await;
     let tried = tried.map_err(Rejection::audit)?;
     let mut tried = tried.iter().map(|tried| match tried {
-        Ok(()) => RESOLVED,
-        Err(NotResolved::MovedOn(_) | NotResolved::Doubt(..)) => MOVED_ON,
-        Err(NotResolved::NoRecord) => NO_RECORD,
-        Err(NotResolved::Store(_) | NotResolved::Audit(_)) => FAILED,
+        Ok(()) => AttemptResult::Resolved,
+        Err(NotResolved::MovedOn(_) | NotResolved::Doubt(..)) => AttemptResult::MovedOn,
+        Err(NotResolved::NoRecord) => AttemptResult::NoRecord,
+        Err(NotResolved::Store(_) | NotResolved::Audit(_)) => AttemptResult::Failed,
     });
-    let results: Vec<&str> =
-        results.into_iter().map(|early| early.or_else(|| tried.next()).unwrap_or(FAILED)).collect();
-    let listed = keys.iter().zip(&results);
-    let listed =
-        listed.map(|((id, _), result)| json!({ "identity": id.to_hex(), "result": result }));
-    Ok(Json(json!({
-        "outcome": outcome,
-        "resolved": results.iter().filter(|result| **result == RESOLVED).count(),
-        "results": listed.collect::<Vec<_>>(),
-    })))
+    let results = keys.iter().zip(results).map(|((identity, _), early)| Attempt {
+        identity: identity.to_hex(),
+        result: early.or_else(|| tried.next()).unwrap_or(AttemptResult::Failed),
+    });
+    let results: Vec<Attempt> = results.collect();
+    let resolved =
+        results.iter().filter(|attempt| attempt.result == AttemptResult::Resolved).count();
+    Ok(SortedJson(ResolvedMany { outcome, resolved, results }))
 }
 
 /// The evidence about each key.
 fn evidence_of(
-    export: &Export,
-    keys: &[NamedKey],
+    export: &ExportRange,
+    keys: &[SeenRecord],
     outcome: RequestedOutcome,
 ) -> Result<Vec<Evidence>, Rejection> {
     if outcome != RequestedOutcome::NeverHappened {
@@ -134,7 +91,7 @@ fn evidence_of(
     let until = parse_time(&export.until).map_err(|rule| Rejection::field("export.until", rule))?;
     // No export knows the future.
     let (until, after) = (until.min(now()), export.after_ms.map(Duration::from_millis));
-    let of_key = |(n, named): (usize, &NamedKey)| {
+    let of_key = |(n, named): (usize, &SeenRecord)| {
         let key = parse_digest(named.key_digest.as_deref().unwrap_or_default());
         let key = key.map_err(|rule| Rejection::field(format!("keys[{n}].key_digest"), rule))?;
         Ok(Evidence::Export { key, since, until, after })
@@ -144,11 +101,14 @@ fn evidence_of(
 
 /// Reports all invalid fields together.
 fn validate(
-    keys: &[NamedKey],
+    keys: &[SeenRecord],
     author: &Author,
 ) -> Result<Vec<(Identity, Option<Fence>)>, Rejection> {
-    if keys.len() > KEYS_MAX {
-        return Err(Rejection::field("keys", format!("must have at most {KEYS_MAX} entries")));
+    if keys.len() > RESOLVE_KEYS_MAX {
+        return Err(Rejection::field(
+            "keys",
+            format!("must have at most {RESOLVE_KEYS_MAX} entries"),
+        ));
     }
     let (mut errors, mut seen, mut valid) = (author.errors(), HashSet::new(), Vec::new());
     for (n, key) in keys.iter().enumerate() {
@@ -170,14 +130,16 @@ async fn read_unknown(
     gateway: &Gateway,
     identity: &Identity,
     fence: Option<Fence>,
-) -> Result<Result<Record, &'static str>, Error> {
-    let Some(mut record) = gateway.store.peek(identity).await? else { return Ok(Err(NO_RECORD)) };
+) -> Result<Result<Record, AttemptResult>, Error> {
+    let Some(mut record) = gateway.store.peek(identity).await? else {
+        return Ok(Err(AttemptResult::NoRecord));
+    };
     // It may be a completed record whose sealing key this gateway lacks, and it has no fence.
     if is_unreadable(&record) {
-        return Ok(Err(FAILED));
+        return Ok(Err(AttemptResult::Failed));
     }
     if fence != fence_of(&record) || !may_be_unsettled(record.state_name()) {
-        return Ok(Err(MOVED_ON));
+        return Ok(Err(AttemptResult::MovedOn));
     }
     // A thousand ambiguous answers could take a gigabyte.
     if let RecordState::Unknown { answer, .. } = &mut record.state {

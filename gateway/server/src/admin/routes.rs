@@ -1,32 +1,33 @@
 //! `GET /routes?operation=NAME`: the effective settings of routes, with all defaults applied.
 //!
-//! Each setting is listed here by name, so a new one is not shown by accident. The request of a probe and
-//! the settings of plugins may hold credentials, and are left out.
+//! Each setting is listed here by name, so a new one is not shown by accident. It cannot be forgotten either:
+//! the patterns have no `..`, and a test compares the response with the schema of policies. The request of a
+//! probe and the settings of plugins may hold credentials, and are left out.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Json;
 use axum::extract::{RawQuery, State};
+use oncegate_admin_api::internal as api;
 use oncegate_config::reader::Measured;
 use oncegate_config::size::Size;
-use oncegate_policy::internal::{Guard, Route};
+use oncegate_policy::internal::{Guard, Overlap, Route};
 use oncegate_policy::{
-    InFlight, Meaning, MissingKey, OnPluginError, OnStoreError, OnUnknown, SettleTable,
-    StreamedAnswers,
+    AmbiguousPaths, ClientStreams, InFlight, Meaning, MissingKey, OnDisconnect, OnPluginError,
+    OnStoreError, OnUnknown, Probe, ProbeAnswer, ProblemForm, SettleTable, StreamedAnswers,
 };
-use serde_json::{Value, json};
 
-use super::level::Level;
+use super::level;
 use super::rejection::{Rejection, query};
-use super::status::mode_name;
+use super::sorted_json::SortedJson;
+use super::values::{mode_name, time};
 use crate::exchange::gateway::Gateway;
 use crate::rules::epoch::{describe_comparison, describe_scope};
 
 pub(super) async fn list(
     State(gateway): State<Arc<Gateway>>,
     RawQuery(raw_query): RawQuery,
-) -> Result<Json<Value>, Rejection> {
+) -> Result<SortedJson<api::Routes>, Rejection> {
     let mut operation = None;
     let mut parse_operation = |name: &str| {
         operation = Some(name.to_owned());
@@ -34,108 +35,210 @@ pub(super) async fn list(
     };
     query(raw_query.as_deref(), &mut [("operation", &mut parse_operation)])?;
     let generation = gateway.generation.load_full();
-    let routes: Vec<Value> = generation
+    let routes = generation
         .policy
         .routes
         .iter()
         .filter(|route| operation.as_deref().is_none_or(|name| name == route.operation.as_str()))
-        .map(|route| {
-            let mut shown = route_json(route);
-            shown["level"] = Level::of(&gateway, route).map(Level::as_str).into();
-            shown
-        })
+        .map(|route| route_settings(&gateway, route))
         .collect();
-    Ok(Json(json!({ "routes": routes })))
+    Ok(SortedJson(api::Routes { routes }))
 }
 
-fn route_json(route: &Route) -> Value {
-    let exceptions: Vec<Value> = route
-        .exceptions()
-        .iter()
-        .map(|exception| json!({ "setting": exception.setting, "effect": exception.effect }))
-        .collect();
-    json!({
-        "operation": route.operation.as_str(),
-        "match": route.matcher.to_string(),
-        "upstream": route.upstream.name,
-        "upstream_timeout": route.upstream_timeout.spelled(),
-        "settings": route.guard.as_ref().map(settings_json),
-        "statuses": route.guard.as_ref().map(|guard| statuses_json(&guard.settle)),
-        "exceptions": exceptions,
-    })
-}
-
-/// By the names of the policy's fields.
-fn settings_json(guard: &Guard) -> Value {
-    let unless_zero = |span: Duration| (!span.is_zero()).then(|| span.spelled());
-    let action = |is_forwarded: bool| if is_forwarded { "forward" } else { "reject" };
-    let in_flight = match guard.in_flight {
-        InFlight::Conflict => json!("conflict"),
-        InFlight::Wait(span) => json!({ "wait": span.spelled() }),
+fn route_settings(gateway: &Gateway, route: &Route) -> api::RouteSettings {
+    let Route {
+        operation,
+        matcher,
+        upstream,
+        guard,
+        upstream_timeout,
+        problem_form,
+        contract,
+        ambiguous_paths,
+    } = route;
+    let ambiguous_paths = match ambiguous_paths {
+        AmbiguousPaths::Check => "check",
+        AmbiguousPaths::Allow => "allow",
+        AmbiguousPaths::Refuse => "refuse",
+        // The type is `non_exhaustive`.
+        _ => "other",
     };
-    let on_unknown = match guard.on_unknown {
-        OnUnknown::Hold => "hold",
-        OnUnknown::Retry => "retry",
-    };
-    let on_plugin_error = match guard.on_plugin_error {
-        OnPluginError::Reject => "reject",
-        OnPluginError::Next => "next",
-        OnPluginError::Forward => "forward",
-    };
-    let streamed = match guard.stream.answers {
-        StreamedAnswers::ByType => "by-type",
-        StreamedAnswers::All => "all",
-        StreamedAnswers::None => "none",
-    };
-    let probe = guard.probe.as_ref().map(|probe| {
-        json!({
-            "plugin": probe.asking.plugin(),
-            "after": probe.after.spelled(),
-            "timeout": probe.timeout.spelled(),
-            "tries": probe.tries,
-        })
+    let problem_form = problem_form.as_ref().map(|form| match form {
+        ProblemForm::Problem => api::ProblemFormSetting::Named("problem".to_owned()),
+        ProblemForm::Error => api::ProblemFormSetting::Named("error".to_owned()),
+        ProblemForm::Template(template) => api::ProblemFormSetting::Template {
+            media_type: String::from_utf8_lossy(template.media_type.as_bytes()).into_owned(),
+        },
     });
-    let mut settings = json!({
-        "mode": mode_name(guard.mode),
-        "key": guard.plugins,
-        "missing_key": action(guard.missing_key == MissingKey::Forward),
-        "missing_scope": action(guard.forwards_without_scope()),
-        "only_forms": guard.only_forms,
-        "scope": describe_scope(&guard.scope),
-        "retention": guard.retention.spelled(),
-        "retention_max": guard.retention_max.spelled(),
-        "after_retention.refuse_for": unless_zero(guard.refuse_for),
-        "lease": guard.lease.spelled(),
-        "answer_within": guard.answer_within.map(|span| span.spelled()),
-        "in_flight": in_flight,
-        "in_flight_status": guard.in_flight_status,
-        "settle.keep": guard.settle.keep,
-        "settle.plugin": guard.settle.plugin,
-        "on_unknown": on_unknown,
-        "keep_unknown": unless_zero(guard.keep_unknown),
-        "keep_key": guard.keep_key,
-        "probe": probe,
-        "on_store_error": action(guard.on_store_error == OnStoreError::Forward),
-        "on_plugin_error": on_plugin_error,
-        "forward_as": guard.forward_as.as_ref().map(|name| name.as_str()),
-        "forward_fence": guard.forward_fence,
-        "two_phase": guard.two_phase,
-        "max_body": Size(guard.max_body).spelled(),
-        "max_answer": Size(guard.max_answer).spelled(),
-        "stream.answers": streamed,
-        "fingerprint": describe_comparison(&guard.fingerprint),
-        "receipts": guard.receipts,
-        "only_consecutive": guard.only_consecutive,
-        "keep_undelivered": guard.keep_undelivered.map(|span| span.spelled()),
+    let contract = contract.as_ref().map(|contract| api::ContractSettings {
+        echo: contract.echo.iter().map(ToString::to_string).collect(),
+        should_retry: contract.should_retry.as_ref().map(ToString::to_string),
+        repeatability: contract.repeatability,
     });
-    if let Some(fallback) = &guard.scope_fallback {
-        settings["scope_fallback"] = fallback.header().into();
+    let exceptions = route.exceptions().into_iter().map(|exception| api::RouteException {
+        setting: exception.setting.to_owned(),
+        effect: exception.effect.to_owned(),
+    });
+    api::RouteSettings {
+        operation: operation.as_str().to_owned(),
+        matcher: matcher.to_string(),
+        upstream: upstream.name.clone(),
+        upstream_timeout: upstream_timeout.spelled(),
+        ambiguous_paths: ambiguous_paths.to_owned(),
+        problem_form,
+        contract,
+        level: level::of(gateway, route),
+        settings: guard.as_ref().map(guard_settings),
+        statuses: guard.as_ref().map(|guard| status_ranges(&guard.settle)),
+        exceptions: exceptions.collect(),
     }
-    settings
+}
+
+fn guard_settings(guard: &Guard) -> api::GuardSettings {
+    let Guard {
+        plugins,
+        missing_key,
+        scope,
+        scope_fallback,
+        only_forms,
+        only_consecutive,
+        matches_variants,
+        fingerprint,
+        overlap,
+        retention,
+        retention_max,
+        client_retries_for,
+        keep_unknown,
+        keep_undelivered,
+        keep_key,
+        refuse_for,
+        expired_status,
+        lease,
+        answer_within,
+        in_flight,
+        in_flight_status,
+        settle,
+        on_unknown,
+        receipts,
+        probe,
+        on_store_error,
+        on_plugin_error,
+        forward_as,
+        forward_fence,
+        two_phase,
+        max_body,
+        max_answer,
+        stream,
+        replay_drop,
+        mode,
+        // Its effective value is `forwards_without_scope`.
+        missing_scope: _,
+        // These only say whether the policy sets `match.methods`, `in_flight` and `forward_as`.
+        lists_methods: _,
+        in_flight_is_set: _,
+        forward_always: _,
+    } = guard;
+    let unless_zero = |span: &Duration| (!span.is_zero()).then(|| span.spelled());
+    let action = |is_forwarded: bool| if is_forwarded { "forward" } else { "reject" }.to_owned();
+    api::GuardSettings {
+        mode: mode_name(*mode).to_owned(),
+        match_variants: *matches_variants,
+        key: plugins.clone(),
+        missing_key: action(*missing_key == MissingKey::Forward),
+        missing_scope: action(guard.forwards_without_scope()),
+        only_forms: *only_forms,
+        only_consecutive: *only_consecutive,
+        scope: describe_scope(scope),
+        scope_fallback: scope_fallback.as_ref().and_then(|it| it.header()).map(str::to_owned),
+        fingerprint: describe_comparison(fingerprint),
+        overlap: overlap_setting(overlap),
+        retention: retention.spelled(),
+        retention_max: retention_max.spelled(),
+        client_retries_for: client_retries_for.map(|span| span.spelled()),
+        keep_undelivered: keep_undelivered.map(|span| span.spelled()),
+        keep_unknown: unless_zero(keep_unknown),
+        keep_key: *keep_key,
+        after_retention_refuse_for: unless_zero(refuse_for),
+        after_retention_status: *expired_status,
+        lease: lease.spelled(),
+        answer_within: answer_within.map(|span| span.spelled()),
+        in_flight: match in_flight {
+            InFlight::Conflict => api::InFlightSetting::Named("conflict".to_owned()),
+            InFlight::Wait(span) => api::InFlightSetting::Wait { wait: span.spelled() },
+        },
+        in_flight_status: *in_flight_status,
+        settle_keep: settle.keep,
+        settle_plugin: settle.plugin.clone(),
+        settle_require_evidence: settle.require_evidence,
+        settle_release_refusals: settle.release_refusals,
+        on_unknown: match on_unknown {
+            OnUnknown::Hold => "hold".to_owned(),
+            OnUnknown::Retry => "retry".to_owned(),
+        },
+        receipts: *receipts,
+        probe: probe.as_ref().map(probe_settings),
+        on_store_error: action(*on_store_error == OnStoreError::Forward),
+        on_plugin_error: match on_plugin_error {
+            OnPluginError::Reject => "reject".to_owned(),
+            OnPluginError::Next => "next".to_owned(),
+            OnPluginError::Forward => "forward".to_owned(),
+        },
+        forward_as: forward_as.as_ref().map(ToString::to_string),
+        forward_fence: *forward_fence,
+        two_phase: *two_phase,
+        max_body: Size(*max_body).spelled(),
+        max_answer: Size(*max_answer).spelled(),
+        stream_answers: match stream.answers {
+            StreamedAnswers::ByType => "by-type".to_owned(),
+            StreamedAnswers::All => "all".to_owned(),
+            StreamedAnswers::None => "none".to_owned(),
+        },
+        stream_on_disconnect: match stream.on_disconnect {
+            OnDisconnect::Continue => "continue".to_owned(),
+            OnDisconnect::Cancel => "cancel".to_owned(),
+        },
+        stream_continue_for: stream.continue_for.spelled(),
+        stream_continue_size: Size(stream.continue_size).spelled(),
+        stream_idle_timeout: stream.idle_timeout.spelled(),
+        stream_client_streams: match stream.client_streams {
+            ClientStreams::Buffer => "buffer".to_owned(),
+            ClientStreams::Refuse => "refuse".to_owned(),
+        },
+        replay_drop: replay_drop.patterns.iter().map(ToString::to_string).collect(),
+        replay_keep: replay_drop.keep.clone(),
+    }
+}
+
+fn overlap_setting(overlap: &Overlap) -> Option<api::OverlapSetting> {
+    match overlap {
+        Overlap::Unsaid => None,
+        Overlap::Forget => Some(api::OverlapSetting::Named("none".to_owned())),
+        Overlap::Until(old) => Some(api::OverlapSetting::Until {
+            until: time(old.until),
+            operation: old.operation.as_str().to_owned(),
+            key: old.plugins.clone(),
+            scope: describe_scope(&old.scope),
+            fingerprint: describe_comparison(&old.fingerprint),
+        }),
+    }
+}
+
+fn probe_settings(probe: &Probe) -> api::ProbeSettings {
+    api::ProbeSettings {
+        plugin: probe.asking.plugin().map(str::to_owned),
+        after: probe.after.spelled(),
+        timeout: probe.timeout.spelled(),
+        tries: probe.tries,
+        pause: probe.pause.spelled(),
+        answer: match probe.answer {
+            ProbeAnswer::Probe => "probe".to_owned(),
+            ProbeAnswer::Nothing => "none".to_owned(),
+        },
+    }
 }
 
 /// What each status of the upstream means by itself, as ranges: `[[200, 306], [309, 400], …]`.
-fn statuses_json(settle: &SettleTable) -> Value {
+fn status_ranges(settle: &SettleTable) -> api::StatusRanges {
     let ranges = |meaning: Meaning| {
         let mut ranges: Vec<[u16; 2]> = Vec::new();
         for status in (200..=599).filter(|status| settle.meaning(*status) == meaning) {
@@ -146,9 +249,9 @@ fn statuses_json(settle: &SettleTable) -> Value {
         }
         ranges
     };
-    json!({
-        "store": ranges(Meaning::Store),
-        "release": ranges(Meaning::Release),
-        "unknown": ranges(Meaning::Unknown),
-    })
+    api::StatusRanges {
+        store: ranges(Meaning::Store),
+        release: ranges(Meaning::Release),
+        unknown: ranges(Meaning::Unknown),
+    }
 }

@@ -3,102 +3,94 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::{Extension, State};
 use http::HeaderMap;
+use oncegate_admin_api::internal as api;
 use oncegate_http::Peer;
-use oncegate_policy::Mode;
-use oncegate_policy::internal::ignored_variables;
-use serde_json::{Value, json};
+use oncegate_policy::internal::{Route, ignored_variables};
+use serde_json::json;
 use tokio::sync::oneshot;
 
-use super::level::{self, Level};
+use super::level;
 use super::rejection::{Rejection, read};
+use super::sorted_json::SortedJson;
+use super::values::{mode_name, time};
 use crate::exchange::gateway::{Gateway, ReloadReport};
-use crate::rules::epoch::{self, format_time};
+use crate::rules::epoch;
+use crate::rules::generation::Generation;
 use crate::telemetry::audit::Author;
 use crate::telemetry::metrics::process;
 
 const BODY_BYTES_MAX: usize = 64 << 10;
 
 /// `GET /status`
-pub(super) async fn show(State(gateway): State<Arc<Gateway>>) -> Json<Value> {
+pub(super) async fn show(State(gateway): State<Arc<Gateway>>) -> SortedJson<api::Status> {
     let generation = gateway.generation.load_full();
     let health = gateway.store.health();
     let warnings: Vec<String> =
         health.warnings.into_iter().chain(gateway.fleet.history.notices()).collect();
-    let routes: Vec<Value> = generation
-        .policy
-        .routes
-        .iter()
-        .map(|route| {
-            let epoch = epoch::of_route(&generation, route);
-            let overlap = route.old_keys(SystemTime::now).map(|(old, _)| {
-                let epoch = epoch::of_old(&generation, route, old);
-                json!({ "until": format_time(old.until), "epoch_digest": epoch.digest() })
-            });
-            json!({
-                "operation": route.operation.as_str(),
-                "match": route.matcher.to_string(),
-                "variants": route.guard.as_ref().is_some_and(|guard| guard.matches_variants),
-                "upstream": route.upstream.name,
-                "guarded": route.guard.is_some(),
-                "mode": route.guard.as_ref().map(|guard| mode_name(guard.mode)),
-                "level": Level::of(&gateway, route).map(Level::as_str),
-                "epoch": &epoch,
-                "epoch_digest": epoch.as_ref().map(|epoch| epoch.digest()),
-                "overlap": overlap,
-            })
-        })
-        .collect();
-    let plugins: Vec<Value> = generation
-        .plugins()
-        .into_iter()
-        .map(|(name, plugin)| json!({ "name": name, "sha256": plugin.digest_hex() }))
-        .collect();
+    let routes =
+        generation.policy.routes.iter().map(|route| route_status(&gateway, &generation, route));
+    let plugins = generation.plugins().into_iter().map(|(name, plugin)| api::PluginStatus {
+        name: name.to_owned(),
+        sha256: plugin.digest_hex().to_owned(),
+    });
     let mut setup_warnings = gateway.credential_files.problems();
     setup_warnings.extend(ignored_variables(&generation.policy));
     setup_warnings.extend(gateway.store_warning.clone());
-    Json(json!({
-        "version": env!("CARGO_PKG_VERSION"),
-        "process": { "id": std::process::id(), "since": format_time(process::started()) },
-        "generation": generation.number,
-        "since": format_time(generation.since),
-        "draining": gateway.is_draining(),
-        "reservations_held": gateway.metrics.reservations_held.get(),
-        "store": {
-            "url": gateway.store_place,
-            "ready": health.ready,
-            "problem": health.problem,
-            "at_start": gateway.fleet.history.at_start(),
-            "warnings": warnings,
+    SortedJson(api::Status {
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        process: Some(api::Process { id: std::process::id(), since: time(process::started()) }),
+        generation: generation.number,
+        since: time(generation.since),
+        draining: gateway.is_draining(),
+        reservations_held: gateway.metrics.reservations_held.get(),
+        store: api::StoreStatus {
+            url: Some(gateway.store_place.clone()),
+            ready: health.ready,
+            problem: health.problem,
+            at_start: gateway.fleet.history.at_start().cloned(),
+            warnings,
         },
-        "warnings": setup_warnings,
-        "route_warnings": level::warnings(&gateway, &generation),
-        "last_reload": gateway.last_reload().as_ref().map(report_json),
-        "routes": routes,
-        "plugins": plugins,
-    }))
+        warnings: setup_warnings,
+        route_warnings: level::warnings(&gateway, &generation),
+        last_reload: gateway.last_reload().as_ref().map(reload_of),
+        routes: routes.collect(),
+        plugins: plugins.collect(),
+    })
 }
 
-pub(super) fn mode_name(mode: Mode) -> &'static str {
-    match mode {
-        Mode::Enforce => "enforce",
-        Mode::Shadow => "shadow",
+fn route_status(gateway: &Gateway, generation: &Generation, route: &Route) -> api::RouteStatus {
+    let epoch = epoch::of_route(generation, route);
+    let overlap = route.old_keys(SystemTime::now).map(|(old, _)| api::OverlapStatus {
+        until: time(old.until),
+        epoch_digest: epoch::of_old(generation, route, old).digest(),
+    });
+    api::RouteStatus {
+        operation: route.operation.as_str().to_owned(),
+        matcher: route.matcher.to_string(),
+        variants: route.guard.as_ref().is_some_and(|guard| guard.matches_variants),
+        upstream: route.upstream.name.clone(),
+        guarded: route.guard.is_some(),
+        mode: route.guard.as_ref().map(|guard| mode_name(guard.mode).to_owned()),
+        level: level::of(gateway, route),
+        epoch: epoch.as_ref().map(|epoch| json!(epoch)),
+        epoch_digest: epoch.as_ref().map(|epoch| epoch.digest()),
+        overlap,
     }
 }
 
-fn report_json(report: &ReloadReport) -> Value {
-    json!({
-        "at": format_time(report.at),
-        "ok": report.error.is_none(),
-        "generation": report.generation,
-        "error": report.error,
-        "waits_until": report.waits_until.map(format_time),
-        "needs_restart": report.needs_restart,
-        "notes": report.notes,
-    })
+fn reload_of(report: &ReloadReport) -> api::Reload {
+    api::Reload {
+        at: time(report.at),
+        ok: report.error.is_none(),
+        generation: report.generation,
+        error: report.error.clone(),
+        waits_until: report.waits_until.map(time),
+        needs_restart: report.needs_restart.iter().map(|&section| section.to_owned()).collect(),
+        notes: report.notes.clone(),
+    }
 }
 
 /// `POST /reload`
@@ -107,8 +99,9 @@ pub(super) async fn reload(
     Extension(peer): Extension<Arc<Peer>>,
     headers: HeaderMap,
     body: Body,
-) -> Result<Json<Value>, Rejection> {
-    let author: Author = read(&headers, body, BODY_BYTES_MAX).await?;
+) -> Result<SortedJson<api::Reload>, Rejection> {
+    let api::AuditedRequest { by, note } = read(&headers, body, BODY_BYTES_MAX).await?;
+    let author = Author { by, note };
     author.check()?;
     let Some(reloads) = gateway.reloads.get() else { return Err(Rejection::NoFiles) };
     gateway.audit.note("reload", Some(&author), peer.address).await.map_err(Rejection::audit)?;
@@ -116,7 +109,7 @@ pub(super) async fn reload(
     reloads.send(reply).await.map_err(|_| Rejection::Draining)?;
     let report = report.await.map_err(|_| Rejection::Draining)?;
     match report.error {
-        None => Ok(Json(report_json(&report))),
+        None => Ok(SortedJson(reload_of(&report))),
         Some(error) => Err(Rejection::Policies(error)),
     }
 }

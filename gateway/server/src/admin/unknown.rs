@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use axum::Json;
 use axum::extract::State;
+use oncegate_admin_api::internal as api;
 use oncegate_core::{Identity, Timestamp, UnknownReason, unhex};
-use serde_json::{Value, json};
 
 use super::rejection::{Rejection, failed};
-use crate::base::clock::format_timestamp;
+use super::sorted_json::SortedJson;
+use super::values::timestamp;
 use crate::exchange::gateway::Gateway;
 use crate::fleet::unknown::Current;
 use crate::fleet::unknown::totals::{Operations, Totals};
@@ -17,38 +17,36 @@ use crate::records::unknown_index::Entry;
 use crate::telemetry::metrics::NO_OPERATION;
 
 /// `GET /unknown`
-pub(super) async fn show(State(gateway): State<Arc<Gateway>>) -> Result<Json<Value>, Rejection> {
+pub(super) async fn show(
+    State(gateway): State<Arc<Gateway>>,
+) -> Result<SortedJson<api::UnknownTotals>, Rejection> {
     let current = gateway.fleet.unknown.current().await.map_err(failed)?;
     let generation = gateway.generation.load();
     let names = Operations::of(&generation.policy);
     let Totals { all, groups } = Totals::of(current.entries(), &names);
-    let entry = |entry: Entry| {
-        json!({
-            "identity": entry.identity.to_hex(),
-            "operation": names.name(&entry),
-            "reason": entry.reason.as_str(),
-            "since": format_timestamp(entry.since),
-            "expires_at": format_timestamp(entry.expires_at),
-            "fence": entry.fence.0,
-        })
+    let entry = |entry: Entry| api::UnknownEntry {
+        identity: entry.identity.to_hex(),
+        operation: names.name(&entry).map(str::to_owned),
+        reason: entry.reason.as_str().to_owned(),
+        since: timestamp(entry.since),
+        expires_at: timestamp(entry.expires_at),
+        fence: entry.fence.0,
     };
-    let groups = groups.iter().map(|((operation, reason), total)| {
-        json!({
-            "operation": operation,
-            "reason": reason,
-            "count": total.count,
-            "oldest": total.oldest.and_then(|entry| format_timestamp(entry.since)),
-            "first_expiry": total.first_to_expire.and_then(|entry| format_timestamp(entry.expires_at)),
-        })
+    let groups = groups.into_iter().map(|((operation, reason), total)| api::UnknownGroup {
+        operation: operation.map(str::to_owned),
+        reason: reason.to_owned(),
+        count: total.count,
+        oldest: total.oldest.and_then(|entry| timestamp(entry.since)),
+        first_expiry: total.first_to_expire.and_then(|entry| timestamp(entry.expires_at)),
     });
-    Ok(Json(json!({
-        "total": all.count,
-        "complete": current.is_complete,
-        "counted_at": format_timestamp(current.at),
-        "oldest": all.oldest.map(entry),
-        "first_to_expire": all.first_to_expire.map(entry),
-        "groups": groups.collect::<Vec<_>>(),
-    })))
+    Ok(SortedJson(api::UnknownTotals {
+        total: all.count,
+        complete: current.is_complete,
+        counted_at: timestamp(current.at),
+        oldest: all.oldest.map(entry),
+        first_to_expire: all.first_to_expire.map(entry),
+        groups: groups.collect(),
+    }))
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,7 +66,7 @@ impl Order {
         }
     }
 
-    fn position(self, entry: &Entry) -> Position {
+    fn position(self, entry: &Entry) -> ListPosition {
         let number = match self {
             Self::Oldest => entry.since.0,
             Self::Newest => u64::MAX - entry.since.0,
@@ -79,9 +77,9 @@ impl Order {
 }
 
 /// A place in an order. It stays valid when its entry is settled.
-type Position = (u64, Identity);
+type ListPosition = (u64, Identity);
 
-fn parse_position(text: &str) -> Option<Position> {
+fn parse_position(text: &str) -> Option<ListPosition> {
     let (number, identity) = text.split_once('-')?;
     Some((number.parse().ok()?, Identity(unhex(identity)?.try_into().ok()?)))
 }
@@ -101,7 +99,7 @@ pub(super) fn parse_time(text: &str) -> Result<Timestamp, String> {
 
 /// Which unknown outcomes are listed, and in which order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Selection {
+pub(super) struct UnknownFilter {
     /// `-` selects the records without a known operation.
     pub(super) operation: Option<String>,
     pub(super) reason: Option<UnknownReason>,
@@ -119,7 +117,7 @@ pub(super) struct Page {
     pub(super) next: Option<String>,
 }
 
-impl Selection {
+impl UnknownFilter {
     pub(super) fn page(
         &self,
         current: &Current,

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::reload::Reloader;
-use crate::admin::{Activity, sample_activity};
+use crate::admin::{ActivitySamples, sample_activity};
 use crate::base::periodic;
 use crate::exchange::gateway::Gateway;
 use crate::exchange::schedule_probes;
@@ -29,7 +29,7 @@ pub(super) async fn start(
     reloader: Option<Reloader>,
     sealing: SealingGate,
     listener_closes: &CancellationToken,
-) -> Arc<Activity> {
+) -> Arc<ActivitySamples> {
     if let Some(reloader) = reloader {
         tokio::spawn(reloader.run(listener_closes.clone()));
     }

@@ -11,17 +11,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
 /// Who makes a change, and why.
-#[derive(Clone, Debug, Deserialize)]
-// The error for a body that is no object names the type. `expecting` keeps that text stable.
-#[serde(deny_unknown_fields, expecting = "struct Signature")]
+#[derive(Clone, Debug)]
 pub(crate) struct Author {
     pub(crate) by: String,
-    #[serde(default)]
     pub(crate) note: Option<String>,
 }
 

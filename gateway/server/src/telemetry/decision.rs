@@ -10,9 +10,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
 use http::Method;
+use oncegate_admin_api::internal::{TRACE_ID_PATTERN, Time};
 use oncegate_core::Identity;
 use oncegate_policy::internal::Route;
 use parking_lot::Mutex;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::metrics::TimedStep;
@@ -45,26 +47,51 @@ pub(crate) struct Decision {
 }
 
 /// A decision as it is logged and printed: the `Decision` of the admin API.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct DecisionLine<'a> {
     /// Counts up from 1 since the gateway started.
+    #[schemars(range(min = 1))]
     pub number: u64,
+    /// When the request was answered, or its client had left.
+    #[schemars(with = "Time")]
     at: Cow<'a, str>,
     method: Cow<'a, str>,
+    /// Null where no route took it.
     operation: Option<Cow<'a, str>>,
+    /// Its name in the policy.
     upstream: Option<Cow<'a, str>>,
+    /// As in the metric `oncegate_requests_total`.
     outcome: Cow<'a, str>,
+    /// More exactly, where there is more to say.
     reason: Option<Cow<'a, str>>,
+    /// What the client got; null if it had left.
     status: Option<u16>,
+    /// The first 12 digits of the identity.
+    #[schemars(pattern("^[0-9a-f]{12}$"))]
     identity: Option<String>,
+    /// Of the execution, if this request was executed.
     fence: Option<u64>,
+    #[schemars(pattern(TRACE_ID_PATTERN))]
     trace_id: Option<String>,
+    /// From the request's head to its answer.
+    #[schemars(range(min = 0))]
     total_ms: f64,
+    /// Reading the request body.
+    #[schemars(range(min = 0))]
     body_ms: Option<f64>,
+    /// Plugins and hashing.
+    #[schemars(range(min = 0))]
     derive_ms: Option<f64>,
+    /// The store, and waiting for another attempt.
+    #[schemars(range(min = 0))]
     reserve_ms: Option<f64>,
+    /// The upstream.
+    #[schemars(range(min = 0))]
     forward_ms: Option<f64>,
+    /// The store.
+    #[schemars(range(min = 0))]
     record_ms: Option<f64>,
+    /// What the plugin that found the key says about the request.
     attributes: BTreeMap<Cow<'a, str>, Cow<'a, str>>,
 }
 

@@ -34,13 +34,13 @@ pub(crate) struct Sample {
 }
 
 /// A sample with the totals of each operation and endpoint.
-pub(crate) struct Details {
+pub(crate) struct DetailedSample {
     pub(crate) sample: Sample,
     pub(crate) operations: BTreeMap<String, Requests>,
     pub(crate) endpoints: Vec<EndpointState>,
 }
 
-impl Details {
+impl DetailedSample {
     pub(crate) fn read(
         metrics: &Metrics,
         store: &MeteredStore,
@@ -59,7 +59,7 @@ impl Details {
 }
 
 #[derive(Default)]
-pub(crate) struct Activity(Mutex<Kept>);
+pub(crate) struct ActivitySamples(Mutex<Kept>);
 
 /// Oldest first.
 #[derive(Default)]
@@ -67,11 +67,11 @@ struct Kept {
     /// The number of samples since the start.
     taken: u64,
     samples: VecDeque<Sample>,
-    details: VecDeque<Arc<Details>>,
+    details: VecDeque<Arc<DetailedSample>>,
 }
 
-impl Activity {
-    pub(crate) fn add(&self, details: Details) {
+impl ActivitySamples {
+    pub(crate) fn add(&self, details: DetailedSample) {
         let mut kept = self.lock();
         if kept.samples.len() as u64 > samples_in(MINUTES_MAX) {
             kept.samples.pop_front();
@@ -101,7 +101,7 @@ impl Activity {
     }
 
     /// The details of 50 to 60 seconds ago, or of the start.
-    pub(crate) fn minute_ago(&self) -> Option<Arc<Details>> {
+    pub(crate) fn minute_ago(&self) -> Option<Arc<DetailedSample>> {
         self.lock().details.front().cloned()
     }
 
@@ -110,7 +110,7 @@ impl Activity {
     }
 }
 
-/// The usual length of an interval of [`Activity::samples`].
+/// The usual length of an interval of [`ActivitySamples::samples`].
 pub(crate) fn interval_seconds(minutes: u64) -> u64 {
     samples_in_interval(minutes) * SAMPLE_EVERY.as_secs()
 }
@@ -128,17 +128,21 @@ mod tests {
     use super::*;
 
     /// Each sample has its own number as `store_errors`.
-    fn activity_of(samples: u64) -> Activity {
-        let activity = Activity::default();
+    fn activity_of(samples: u64) -> ActivitySamples {
+        let activity = ActivitySamples::default();
         for store_errors in 0..samples {
             let (requests, upstream, store) = Default::default();
             let sample = Sample { at: Instant::now(), requests, upstream, store, store_errors };
-            activity.add(Details { sample, operations: BTreeMap::new(), endpoints: Vec::new() });
+            activity.add(DetailedSample {
+                sample,
+                operations: BTreeMap::new(),
+                endpoints: Vec::new(),
+            });
         }
         activity
     }
 
-    fn numbers(activity: &Activity, minutes: u64) -> Vec<u64> {
+    fn numbers(activity: &ActivitySamples, minutes: u64) -> Vec<u64> {
         activity.samples(minutes).iter().map(|sample| sample.store_errors).collect()
     }
 

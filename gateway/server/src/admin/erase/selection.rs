@@ -3,10 +3,9 @@
 use std::collections::{BTreeSet, HashSet};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use oncegate_admin_api::internal::{EraseCounts, Whose};
 use oncegate_core::{Identity, Operation, OwnerToken, Record, State};
 use oncegate_policy::internal::{KeyRule, Overlap, PolicySet, Route, ScopeSource};
-use serde::Deserialize;
-use serde_json::Value;
 
 use crate::admin::keys::{parse_identity, peek};
 use crate::admin::rejection::{Rejection, failed};
@@ -21,32 +20,6 @@ use crate::rules::generation::Generation;
 
 /// Stands for the operations that no guarded route has. Their rule for the scope is not known any more.
 pub(super) const NO_ROUTE: &str = "-";
-
-/// As the request names them. Has no `Debug`, because a scope may be a credential.
-#[derive(Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub(super) enum Whose {
-    /// The caller with this value of the scope.
-    Scope(String),
-    /// The caller of the record with this identity.
-    Like(String),
-    /// Only the execution that has this record.
-    Record(String),
-    /// All records without a label.
-    Unlabelled,
-}
-
-impl Whose {
-    /// The name for the audit log.
-    pub(super) fn name(&self) -> &'static str {
-        match self {
-            Self::Scope(_) => "scope",
-            Self::Like(_) => "like",
-            Self::Record(_) => "record",
-            Self::Unlabelled => "unlabelled",
-        }
-    }
-}
 
 pub(super) enum Selection {
     Callers(HashSet<ScopeDigest>),
@@ -130,10 +103,10 @@ impl Coverage {
         Ok(self.other_services.as_ref().is_some_and(|marks| marks.contains(&mark)))
     }
 
-    pub(super) fn write_to(self, answer: &mut Value) {
-        answer["not_covered"] = self.not_covered.into_iter().collect();
-        answer["not_covered_records"] = self.not_covered_records.into();
-        answer["found"] = self.is_found.into();
+    pub(super) fn write_to(self, counts: &mut EraseCounts) {
+        counts.not_covered = self.not_covered;
+        counts.not_covered_records = Some(self.not_covered_records);
+        counts.found = self.is_found;
     }
 }
 

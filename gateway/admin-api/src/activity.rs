@@ -1,0 +1,85 @@
+//! What a gateway remembers of its latest requests: `GET /activity` and `GET /decisions`.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::values::Time;
+
+// The server owns the type of a decision, because it is also a line of the access log.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Decisions")]
+pub struct Decisions<Decision> {
+    /// Number of the newest decision; ask with `after` this for what comes next.
+    pub latest: u64,
+    /// Oldest first.
+    pub decisions: Vec<Decision>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Activity {
+    pub minutes: u64,
+    /// The usual length of an interval.
+    pub interval_seconds: u64,
+    /// Oldest first.
+    pub intervals: Vec<Interval>,
+    pub last_minute: Interval,
+    /// Those with requests in the last minute.
+    pub operations: Vec<OperationActivity>,
+    pub endpoints: Vec<EndpointActivity>,
+    /// Operations that this gateway executes now.
+    pub running: i64,
+    pub store: StoreReadiness,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Interval {
+    pub until: Time,
+    /// Its length.
+    pub seconds: f64,
+    /// Finished requests.
+    pub outcomes: BTreeMap<String, u64>,
+    pub requests: Latency,
+    pub upstream: Latency,
+    pub store: Latency,
+    pub store_errors: u64,
+}
+
+/// Percentiles are estimated from the buckets of the metrics, up to 30 seconds. They are null if `count`
+/// is 0.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Latency {
+    pub count: u64,
+    pub p50_ms: Option<f64>,
+    pub p95_ms: Option<f64>,
+    pub p99_ms: Option<f64>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[schemars(inline)]
+pub struct OperationActivity {
+    /// `-` for requests without a route.
+    pub operation: String,
+    pub outcomes: BTreeMap<String, u64>,
+    pub requests: Latency,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[schemars(inline)]
+pub struct EndpointActivity {
+    pub upstream: String,
+    pub endpoint: String,
+    /// False while it is ejected or unhealthy.
+    pub up: bool,
+    pub running: usize,
+    /// Tries in the last minute: `2xx`, `4xx`, …, `unsent`, `lost`.
+    pub results: BTreeMap<String, u64>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[schemars(inline)]
+pub struct StoreReadiness {
+    pub ready: bool,
+    pub problem: Option<String>,
+}

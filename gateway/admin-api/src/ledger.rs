@@ -1,0 +1,92 @@
+//! `GET /ledger` and `GET /shadow`.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::values::Time;
+
+// The server streams it, so it writes these two fields as text.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Ledger {
+    pub from: Time,
+    /// Oldest first; hours in which nothing happened are left out.
+    pub hours: Vec<LedgerPeriod>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[schemars(inline)]
+pub struct LedgerPeriod {
+    /// Its beginning; with `by` that of the day or of the whole time.
+    pub hour: Time,
+    pub operations: Vec<LedgerEntry>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Entry")]
+pub struct LedgerEntry {
+    pub operation: String,
+    /// Upstream executions that were recorded.
+    pub executions: u64,
+    /// Requests that got the answer of an earlier execution.
+    pub replays: u64,
+    /// Repeats that were refused instead of executed: in-progress, mismatch, tombstone, expired.
+    pub refusals: u64,
+    /// How long the executions took that replays made unnecessary.
+    #[schemars(range(min = 0))]
+    pub saved_seconds: f64,
+    /// Sums of what plugins named as `amount` of replayed requests, by unit.
+    #[schemars(extend("additionalProperties" = { "type": "number", "minimum": 0 }))]
+    pub amounts: BTreeMap<String, f64>,
+    /// Requests by outcome, as in `oncegate_requests_total`.
+    pub outcomes: BTreeMap<String, u64>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Shadow")]
+pub struct ShadowReport {
+    pub from: Time,
+    pub routes: Vec<ShadowRoute>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ShadowRoute {
+    pub operation: String,
+    #[schemars(extend("enum" = ["enforce", "shadow"]))]
+    pub mode: String,
+    /// Seen in shadow mode.
+    pub requests: u64,
+    /// Repeats that would not have been executed again.
+    pub duplicates: u64,
+    /// Requests that would have been refused although they are no plain repeat, by outcome.
+    pub refusals: BTreeMap<String, u64>,
+    /// Repeats, by whether the upstream answered them as the first time.
+    pub answers: RepeatedAnswers,
+    /// Requests for which the store or a plugin failed.
+    pub not_judged: u64,
+    /// May this policy be enforced?
+    pub enforce: ShadowVerdict,
+    pub because: Vec<String>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[schemars(inline)]
+pub struct RepeatedAnswers {
+    pub same: u64,
+    /// With a key of the client: executed twice, today.
+    pub other: u64,
+    /// With a derived key: maybe two wishes that look alike.
+    pub other_derived: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+#[schemars(inline)]
+pub enum ShadowVerdict {
+    Yes,
+    Wait,
+    // Also stands for a verdict of a later release.
+    #[serde(other)]
+    No,
+}

@@ -1,0 +1,118 @@
+//! The calls that show records: `GET /keys`, `GET /keys/{identity}` and `POST /keys/find`.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::values::{SHA256_PATTERN, StateName, TRACE_ID_PATTERN, Time};
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Keys")]
+pub struct RecordList {
+    #[schemars(extend("enum" = ["unknown", "in-flight", "all"]))]
+    pub state: String,
+    pub limit: usize,
+    /// Whether there are, or may be, more than these.
+    pub more: bool,
+    /// Where to go on: the parameter `from` of the next call.
+    pub next: Option<String>,
+    /// With a filter or an order: the number on all pages.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "usize")]
+    pub total: Option<usize>,
+    /// With a filter or an order: as in `/unknown`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "bool")]
+    pub complete: Option<bool>,
+    pub keys: Vec<Record>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Record {
+    /// SHA-256 of namespace, operation, scope and key.
+    #[schemars(pattern(SHA256_PATTERN))]
+    pub identity: String,
+    /// With `keep_key`, while the outcome is open.
+    pub key: Option<String>,
+    /// Method and path, without the query; with `keep_key`, while the outcome is open.
+    pub request: Option<String>,
+    /// Only where one record is asked for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<Resolved>")]
+    pub resolved: Option<Option<Resolved>>,
+    /// Null where no route has it any more, and for records of earlier versions.
+    pub operation: Option<String>,
+    pub state: StateName,
+    /// Why its end is unknown, or why its answer was not kept.
+    pub reason: Option<String>,
+    /// Whether it has an unknown end that somebody may settle.
+    pub resolvable: bool,
+    /// When this state came about.
+    pub since: Option<Time>,
+    pub reserved_at: Option<Time>,
+    pub lease_until: Option<Time>,
+    /// When the store forgets it.
+    pub expires_at: Option<Time>,
+    /// Names this reservation among all of the key.
+    pub fence: Option<u64>,
+    /// Of the first execution, if it was traced.
+    #[schemars(pattern(TRACE_ID_PATTERN))]
+    pub trace_id: Option<String>,
+    /// Without its body and the values of its headers.
+    pub answer: Option<AnswerSummary>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[schemars(inline)]
+#[serde(untagged)]
+pub enum AnswerSummary {
+    Kept {
+        status: u16,
+        #[schemars(extend("const" = true))]
+        kept: bool,
+        headers: Vec<String>,
+        body_bytes: usize,
+    },
+    NotKept {
+        status: Option<u16>,
+        #[schemars(extend("const" = false))]
+        kept: bool,
+    },
+}
+
+/// The latest resolution of an identity. About the latest 10,000 of a store are kept, for 30 days.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Resolved {
+    /// `completed`, `never-happened` or `forgotten`.
+    pub outcome: String,
+    /// `operator` or `probe`.
+    pub source: String,
+    pub by: String,
+    pub at: Option<Time>,
+    /// Of the record that was resolved, which may be an earlier one.
+    pub fence: Option<u64>,
+}
+
+// Has no `Debug`, because a scope may be a credential.
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, expecting = "an object")]
+#[schemars(rename = "Search")]
+pub struct FindRequest {
+    /// Of a guarded route.
+    pub operation: String,
+    /// The value of the route's scope header or cookie; left out where the scope is shared.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scope: Option<String>,
+    /// Bare, or quoted as in the header.
+    pub key: String,
+}
+
+// The command line reads the record together with its JSON.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Found")]
+pub struct FoundRecord<R = Record> {
+    /// SHA-256 of namespace, operation, scope and key; the raw key is nowhere to be had.
+    #[schemars(pattern(SHA256_PATTERN))]
+    pub identity: String,
+    pub operation: String,
+    pub record: R,
+}

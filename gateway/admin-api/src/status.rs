@@ -1,0 +1,135 @@
+//! `GET /status`, and the response of `POST /reload`.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use crate::values::{Level, SHA256_PATTERN, Time};
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Status {
+    pub version: String,
+    /// Tells gateways apart that answer at one address, one after the other.
+    // Missing before 0.2.0.
+    #[schemars(with = "Process")]
+    pub process: Option<Process>,
+    /// Counts up with every set of policies that came to serve.
+    #[schemars(range(min = 1))]
+    pub generation: u64,
+    /// When this generation came to serve.
+    pub since: Time,
+    pub draining: bool,
+    /// Operations that this gateway is executing.
+    #[schemars(range(min = 0))]
+    pub reservations_held: i64,
+    pub store: StoreStatus,
+    /// Files with a password or token that cannot be used, misspelled environment variables, and a start
+    /// that may have missed its embedded store.
+    // Missing before 0.3.0.
+    #[serde(default)]
+    pub warnings: Vec<String>,
+    /// Routes that protect nothing at this gateway, have lost their guard, have let retries through, can
+    /// mistake one request for another, or have fallen back from receipts.
+    // Missing before 0.4.0.
+    #[serde(default)]
+    pub route_warnings: Vec<RouteWarning>,
+    pub last_reload: Option<Reload>,
+    pub routes: Vec<RouteStatus>,
+    pub plugins: Vec<PluginStatus>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[schemars(inline)]
+pub struct Process {
+    #[schemars(range(min = 1))]
+    pub id: u32,
+    /// When it was started.
+    pub since: Time,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[schemars(inline)]
+pub struct StoreStatus {
+    /// Where the records are: `store.url`, with the whole path of an embedded store.
+    // Missing before 0.2.0.
+    #[schemars(with = "String")]
+    pub url: Option<String>,
+    pub ready: bool,
+    /// What keeps it from being ready.
+    pub problem: Option<String>,
+    /// Set if the start found it empty, long unused, or restored from a backup.
+    pub at_start: Option<String>,
+    /// What is dangerous about it, and what it has lost while this gateway ran.
+    pub warnings: Vec<String>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[schemars(inline)]
+pub struct RouteWarning {
+    pub operation: String,
+    /// Stable: `no-key`, `no-caller`, `unlisted-method`, `unlisted-call`, `no-form`, `not-authenticated`,
+    /// `guard-removed`, `tenant-ignored`, `body-cut`, `ran-twice-` with a cause, or `receipts-distrusted`.
+    pub code: String,
+    /// For people.
+    pub detail: String,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Reload {
+    pub at: Time,
+    /// Whether it was accepted; if not, the generation before goes on. With `waits_until`, the removal of a
+    /// guard is not in force yet.
+    pub ok: bool,
+    /// The one that serves after it.
+    pub generation: u64,
+    /// Every reason, one a line.
+    pub error: Option<String>,
+    /// When the guards that a saved change removes stop counting.
+    pub waits_until: Option<Time>,
+    /// Each is a section of the settings.
+    pub needs_restart: Vec<String>,
+    /// What it means for earlier keys, and for guards.
+    pub notes: Vec<String>,
+}
+
+// The server owns the type of an epoch. `oncegate check --against` reads it as that type.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(expecting = "an object")]
+#[schemars(rename = "Route")]
+pub struct RouteStatus<Epoch = Value> {
+    pub operation: String,
+    /// Methods, host and path, as `oncegate check` prints them.
+    #[serde(rename = "match")]
+    pub matcher: String,
+    /// Whether it has `match.variants`.
+    // Missing before 0.5.0.
+    #[serde(default)]
+    pub variants: bool,
+    pub upstream: String,
+    pub guarded: bool,
+    /// Null where the route is not guarded.
+    #[schemars(extend("enum" = ["enforce", "shadow", null]))]
+    pub mode: Option<String>,
+    pub level: Option<Level>,
+    /// All that decides identities and fingerprints.
+    #[schemars(with = "Option<Map<String, Value>>")]
+    pub epoch: Option<Epoch>,
+    /// Equal on gateways that find each other's records.
+    pub epoch_digest: Option<String>,
+    pub overlap: Option<OverlapStatus>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[schemars(inline)]
+pub struct OverlapStatus {
+    pub until: Time,
+    pub epoch_digest: String,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[schemars(inline)]
+pub struct PluginStatus {
+    pub name: String,
+    #[schemars(pattern(SHA256_PATTERN))]
+    pub sha256: String,
+}
