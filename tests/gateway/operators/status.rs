@@ -7,6 +7,7 @@ use oncegate_test_support::gateway::{Launch, binary};
 use oncegate_test_support::operator::{CommandOutput, run};
 use oncegate_test_support::world::{KEY, payment};
 use oncegate_test_support::{Policy, Reply, Store, StoreKind, Upstream, World, case};
+use serde_json::{Value, json};
 
 /// Runs `oncegate status --config DIRECTORY` on a directory with only these files.
 fn status_with_files(files: &[(&str, String)]) -> CommandOutput {
@@ -80,3 +81,48 @@ case!(on all,
         assert!(status().contains("\nunknown      1"), "{}", status());
     }
 );
+
+/// What `oncegate status` prints as text and as JSON, if a gateway has only this `/status`.
+async fn printed_status(status: &Value) -> (String, Value) {
+    let (gateway, body) = (Upstream::start().await, status.to_string());
+    gateway.always(move |call| match call.path() {
+        "/status" => Reply::status(200).json(&body),
+        _ => Reply::status(404),
+    });
+    let admin = gateway.address().to_string();
+    let print = |flags: &[&str]| {
+        let output = run(Command::new(binary()).args(["status", "--admin", &admin]).args(flags));
+        assert_eq!(output.code, Some(0), "{output:?}");
+        output.out
+    };
+    (print(&[]), serde_json::from_str(&print(&["--json"])).expect("JSON"))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn status_reads_an_older_and_a_newer_gateway_and_prints_their_json_unchanged() {
+    // Only the fields of 0.1.0. A new field of the response needs a default to pass this test.
+    let at = "2027-01-31T04:00:00Z";
+    let mut status = json!({
+        "version": "0.1.0", "generation": 2, "since": at, "draining": false, "reservations_held": 0,
+        "store": { "ready": true, "problem": null, "warnings": [] },
+        "last_reload": {
+            "at": at, "ok": true, "generation": 2, "error": null, "needs_restart": [], "notes": [],
+        },
+        "routes": [{
+            "operation": "pay", "match": "POST /pay", "upstream": "app", "guarded": true,
+            "mode": "enforce", "epoch": {}, "epoch_digest": "1f", "overlap": null,
+        }],
+        "plugins": [{ "name": "client-key", "sha256": "ab" }],
+    });
+    let (text, json) = printed_status(&status).await;
+    assert!(text.contains("\nroute        enforce pay (POST /pay) to app\n"), "{text}");
+    assert_eq!(json, status);
+
+    status["colour"] = json!("blue");
+    status["routes"][0]["colour"] = json!("green");
+    status["routes"][0]["mode"] = json!("canary");
+    status["routes"][0]["level"] = json!("at-least-once");
+    let (text, json) = printed_status(&status).await;
+    assert!(text.contains("\nroute        canary  pay (POST /pay) to app\n"), "{text}");
+    assert_eq!(json, status);
+}

@@ -149,7 +149,8 @@ async fn an_earlier_gateway_is_listed_without_order_and_named_as_too_old_for_the
         "/keys" if call.target.contains("order=") => {
             Reply::status(400).json(r#"{"errors":[{"field":"order","rule":"is not known"}]}"#)
         }
-        "/keys" => Reply::status(200).json(r#"{"keys":[],"more":false,"next":null}"#),
+        "/keys" => Reply::status(200)
+            .json(r#"{"keys":[],"limit":100,"more":false,"next":null,"state":"unknown"}"#),
         "/unknown" => Reply::status(404),
         _ => Reply::status(405),
     });
@@ -162,4 +163,32 @@ async fn an_earlier_gateway_is_listed_without_order_and_named_as_too_old_for_the
         let output = command(arguments);
         assert!(output.code == Some(1) && output.err.contains("later release"), "{output:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn json_has_the_fields_of_a_newer_gateway_in_a_list_of_two_pages_and_in_a_record() {
+    let record =
+        json!({ "identity": "ab", "state": "parked", "resolvable": false, "colour": "red" });
+    let page = |keys: Value, next: Option<&str>| {
+        json!({
+            "state": "all", "limit": 100, "more": next.is_some(), "next": next, "keys": keys,
+            "colour": "blue",
+        })
+    };
+    let [first, last] = [Some("2"), None].map(|next| page(json!([record]), next).to_string());
+    let found = json!({ "identity": "ab", "operation": "pay", "record": record }).to_string();
+    let newer = Upstream::start().await;
+    newer.always(move |call| match call.path() {
+        "/keys" if call.target.contains("from=2") => Reply::status(200).json(&last),
+        "/keys" => Reply::status(200).json(&first),
+        _ => Reply::status(200).json(&found),
+    });
+    let admin = newer.address().to_string();
+    let printed = |arguments: &[&str]| -> Value {
+        let mut command = Command::new(binary());
+        let output = run(command.arg("keys").args(arguments).args(["--json", "--admin", &admin]));
+        serde_json::from_str(&output.out).unwrap_or_else(|_| panic!("{output:?}"))
+    };
+    assert_eq!(printed(&["list", "--state", "all"]), page(json!([record, record]), None));
+    assert_eq!(printed(&["get", "--operation", "pay", "--key", "k1"]), record);
 }

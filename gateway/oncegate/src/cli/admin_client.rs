@@ -19,12 +19,14 @@ use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use nix::unistd::{Uid, User};
+use oncegate_admin_api::internal::{FieldError, Problem};
 use oncegate_config::bounded;
 use oncegate_config::secret::SECRET_FILE_BYTES_MAX;
 use oncegate_config::terminal::output;
 use oncegate_policy::{Environment, admin_address, admin_api};
-use serde::Serialize;
-use serde_json::Value;
+use serde::de::{DeserializeOwned, Error as _};
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::{Value, json};
 
 use super::failure::Failure;
 
@@ -65,30 +67,35 @@ pub(super) fn operator_name(by: Option<String>) -> Result<String, Failure> {
     }
 }
 
-/// Formats a JSON value for the terminal: a string without quotes, and `-` for null.
-pub(super) fn text(value: &Value) -> String {
-    match value {
-        Value::Null => "-".to_owned(),
-        Value::String(text) => text.clone(),
-        Value::Bool(_) | Value::Number(_) | Value::Array(_) | Value::Object(_) => value.to_string(),
+/// A response, or a part of one, together with its JSON. `--json` prints that, so it also has the fields of a
+/// newer gateway, and none that an older one has not sent.
+pub(super) struct Received<T> {
+    pub(super) body: T,
+    pub(super) json: Value,
+}
+
+impl<'de, T: DeserializeOwned> Deserialize<'de> for Received<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let json = Value::deserialize(deserializer)?;
+        Ok(Self { body: T::deserialize(&json).map_err(D::Error::custom)?, json })
     }
 }
 
-/// The items of a JSON array. Any other value has none.
-pub(super) fn list(value: &Value) -> &[Value] {
-    value.as_array().map(Vec::as_slice).unwrap_or_default()
+/// Formats a value for the terminal, with `-` for none.
+pub(super) fn or_dash(value: &Option<impl Display>) -> String {
+    value.as_ref().map_or_else(|| "-".to_owned(), ToString::to_string)
 }
 
 impl AdminClient {
     /// Prints the response: as JSON with `--json`, otherwise with `as_text`.
     pub(super) fn print(
         &self,
-        response: &Value,
+        response: &impl Serialize,
         as_text: impl FnOnce(&mut dyn Write) -> std::io::Result<()>,
     ) -> Result<(), Failure> {
         let mut out = output();
         match self.json {
-            true => writeln!(out, "{response}")?,
+            true => writeln!(out, "{}", json!(response))?,
             false => as_text(&mut out)?,
         }
         Ok(())
@@ -134,13 +141,25 @@ impl AdminClient {
         Ok((authority, token))
     }
 
+    pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
+        self.call(Method::GET, path, None).await
+    }
+
+    pub(super) async fn post<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        request: &impl Serialize,
+    ) -> Result<T, Failure> {
+        self.call(Method::POST, path, Some(json!(request))).await
+    }
+
     /// Calls the admin API. An error status becomes a [`Failure`].
-    pub(super) async fn call(
+    async fn call<T: DeserializeOwned>(
         &self,
         method: Method,
         path: &str,
         body: Option<Value>,
-    ) -> Result<Value, Failure> {
+    ) -> Result<T, Failure> {
         let (authority, request) = self.request(method, path, body)?;
         let (status, value) = with_timeout(&authority, async {
             let response = client().request(request).await?;
@@ -148,14 +167,21 @@ impl AdminClient {
         })
         .await?;
         match status.is_success() {
-            true => Ok(value),
+            // The error of `serde` would name a Rust type.
+            true => serde_json::from_value(value).map_err(|_| {
+                Failure::Failed(anyhow::anyhow!("the answer is not that of an admin API"))
+            }),
             false => Err(failure_of(status, &value)),
         }
     }
 
     /// Sends a POST and returns the response body as a stream. The body has no timeout.
-    pub(super) async fn stream(&self, path: &str, body: Value) -> Result<Incoming, Failure> {
-        let (authority, request) = self.request(Method::POST, path, Some(body))?;
+    pub(super) async fn stream(
+        &self,
+        path: &str,
+        body: &impl Serialize,
+    ) -> Result<Incoming, Failure> {
+        let (authority, request) = self.request(Method::POST, path, Some(json!(body)))?;
         let response =
             with_timeout(&authority, async { anyhow::Ok(client().request(request).await?) })
                 .await?;
@@ -212,23 +238,18 @@ async fn read(response: Response<Incoming>) -> anyhow::Result<(StatusCode, Value
     Ok((status, serde_json::from_slice(&body).unwrap_or(Value::Null)))
 }
 
-fn failure_of(status: StatusCode, problem: &Value) -> Failure {
-    let title = problem["title"].as_str().unwrap_or("the admin API said no");
-    let detail = problem["detail"].as_str().unwrap_or_default();
+fn failure_of(status: StatusCode, body: &Value) -> Failure {
+    let Problem { title, detail, errors, .. } = Problem::deserialize(body).unwrap_or_default();
+    let title = if title.is_empty() { "the admin API said no" } else { &title };
     let text = format!("{title} ({}). {detail}", status.as_u16());
     let text = text.trim_end().to_owned();
     match status {
         StatusCode::NOT_FOUND | StatusCode::CONFLICT => Failure::UnexpectedState(text),
-        StatusCode::BAD_REQUEST | StatusCode::PAYLOAD_TOO_LARGE => match problem["errors"]
-            .as_array()
-        {
-            Some(errors) => {
-                let line =
-                    |e: &Value| format!("{}: {}", self::text(&e["field"]), self::text(&e["rule"]));
-                Failure::Invalid(errors.iter().map(line).collect::<Vec<_>>().join("\n"))
-            }
-            None => Failure::Invalid(text),
-        },
+        StatusCode::BAD_REQUEST | StatusCode::PAYLOAD_TOO_LARGE => {
+            let line = |FieldError { field, rule }| format!("{field}: {rule}");
+            let lines: Vec<String> = errors.into_iter().map(line).collect();
+            Failure::Invalid(if lines.is_empty() { text } else { lines.join("\n") })
+        }
         _ => Failure::Failed(anyhow::anyhow!(text)),
     }
 }

@@ -8,6 +8,7 @@ use anyhow::{Context as _, bail};
 use http::{Request, Uri, header};
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper_util::rt::TokioIo;
+use oncegate_admin_api::internal::RouteStatus;
 use oncegate_config::bounded::{self, DATA_BYTES_MAX};
 use oncegate_policy::Mode;
 use oncegate_policy::internal::{Coverage, RouteOutline, Settings, parse_match};
@@ -26,34 +27,19 @@ const STATUS_BYTES_MAX: usize = 16 << 20;
 
 /// The part of a gateway's `/status` that the comparison needs.
 #[derive(Deserialize)]
-struct Status {
-    routes: Vec<StatusRoute>,
+#[serde(expecting = "an object with `routes`")]
+struct StatusRoutes {
+    routes: Vec<RouteStatus<epoch::Epoch>>,
 }
 
-#[derive(Deserialize)]
-struct StatusRoute {
-    operation: String,
-    #[serde(rename = "match")]
-    matcher: String,
-    /// `None` for an unguarded route.
-    epoch: Option<epoch::Epoch>,
-    mode: Option<String>,
-    /// Missing before 0.5.0.
-    #[serde(default)]
-    variants: bool,
-}
-
-impl StatusRoute {
-    fn outline(&self) -> Option<RouteOutline> {
-        let mode =
-            if self.mode.as_deref() == Some("shadow") { Mode::Shadow } else { Mode::Enforce };
-        Some(RouteOutline {
-            operation: self.operation.clone(),
-            matcher: parse_match(&self.matcher)?,
-            has_variants: self.variants,
-            mode: self.epoch.as_ref().map(|_| mode),
-        })
-    }
+fn outline(route: &RouteStatus<epoch::Epoch>) -> Option<RouteOutline> {
+    let mode = if route.mode.as_deref() == Some("shadow") { Mode::Shadow } else { Mode::Enforce };
+    Some(RouteOutline {
+        operation: route.operation.clone(),
+        matcher: parse_match(&route.matcher)?,
+        has_variants: route.variants,
+        mode: route.epoch.as_ref().map(|_| mode),
+    })
 }
 
 /// Prints how each route differs from `old`. Fails on a change that a reload would refuse.
@@ -89,14 +75,14 @@ pub(super) async fn compare(
             bounded::read(old, DATA_BYTES_MAX).with_context(|| format!("{old} cannot be read"))?
         }
     };
-    let status: Status = serde_json::from_slice(&text).map_err(|error| {
+    let status: StatusRoutes = serde_json::from_slice(&text).map_err(|error| {
         Failure::Invalid(format!("{old}: not the status of a gateway: {error}"))
     })?;
-    let covered = Coverage::new(status.routes.iter().filter_map(StatusRoute::outline).collect());
+    let covered = Coverage::new(status.routes.iter().filter_map(outline).collect());
     let before: Vec<RouteEpoch> = status
         .routes
         .into_iter()
-        .filter_map(|StatusRoute { operation, matcher, epoch, .. }| {
+        .filter_map(|RouteStatus { operation, matcher, epoch, .. }| {
             Some(RouteEpoch { operation, matcher, epoch: epoch? })
         })
         .collect();

@@ -12,8 +12,8 @@ use bytes::Bytes;
 use clap::Args;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use oncegate_admin_api::internal::RecordingRequest;
 use oncegate_config::terminal::print_stderr;
-use serde_json::json;
 
 use super::admin_client::{AdminClient, operator_name};
 use super::failure::Failure;
@@ -56,12 +56,10 @@ pub(super) struct Record {
 
 pub(super) async fn run(record: Record) -> Result<(), Failure> {
     let Record { admin, file, requests, bytes, time, bodies, operation, by } = record;
-    let request = json!({
-        "by": operator_name(by)?, "requests": requests, "bytes": bytes, "seconds": time.as_secs(),
-        "bodies": bodies, "operation": operation,
-    });
+    let (by, seconds) = (operator_name(by)?, time.as_secs());
+    let request = RecordingRequest { by, note: None, bodies, operation, requests, bytes, seconds };
     let mut out = create_private(&file)?;
-    let lines = match admin.stream("/recording", request).await {
+    let lines = match admin.stream("/recording", &request).await {
         Ok(lines) => lines,
         Err(failure) => {
             // The file is still empty.

@@ -3,10 +3,9 @@
 use std::io::Write;
 
 use clap::{Args, Subcommand};
-use http::Method;
-use serde_json::Value;
+use oncegate_admin_api::internal::{ShadowReport, ShadowRoute, ShadowVerdict};
 
-use super::admin_client::{AdminClient, list, text};
+use super::admin_client::{AdminClient, Received};
 use super::failure::Failure;
 
 pub(super) const EXAMPLES: &str = "\
@@ -39,13 +38,13 @@ struct Report {
 pub(super) async fn run(shadow: Shadow) -> Result<(), Failure> {
     let ShadowCommand::Report(report) = shadow.command;
     let path = format!("/shadow?hours={}", report.hours);
-    let response = report.admin.call(Method::GET, &path, None).await?;
-    let routes = list(&response["routes"]);
-    report.admin.print(&response, |out| {
-        writeln!(out, "since {}", text(&response["from"]))?;
+    let response: Received<ShadowReport> = report.admin.get(&path).await?;
+    let ShadowReport { from, routes } = &response.body;
+    report.admin.print(&response.json, |out| {
+        writeln!(out, "since {from}")?;
         routes.iter().try_for_each(|route| print(out, route))
     })?;
-    match routes.iter().all(|route| route["enforce"] == "yes") {
+    match routes.iter().all(|route| route.enforce == ShadowVerdict::Yes) {
         true if routes.is_empty() => {
             Err(Failure::UnexpectedState("no route is in shadow mode".to_owned()))
         }
@@ -54,26 +53,26 @@ pub(super) async fn run(shadow: Shadow) -> Result<(), Failure> {
     }
 }
 
-fn print(out: &mut dyn Write, route: &Value) -> std::io::Result<()> {
-    let answer = match route["enforce"].as_str() {
-        Some("yes") => "yes, this policy may be enforced",
-        Some("wait") => "wait, too little was seen",
-        _ => "no, look at these first",
+fn print(out: &mut dyn Write, route: &ShadowRoute) -> std::io::Result<()> {
+    let answer = match route.enforce {
+        ShadowVerdict::Yes => "yes, this policy may be enforced",
+        ShadowVerdict::Wait => "wait, too little was seen",
+        ShadowVerdict::No => "no, look at these first",
     };
-    writeln!(out, "\n{}: {answer}", text(&route["operation"]))?;
-    for why in list(&route["because"]) {
-        writeln!(out, "  - {}", text(why))?;
+    writeln!(out, "\n{}: {answer}", route.operation)?;
+    for why in &route.because {
+        writeln!(out, "  - {why}")?;
     }
-    let answers = &route["answers"];
+    let answers = &route.answers;
     writeln!(
         out,
         "  requests {}, repeats {}, answered again: {} the same, {} another, {} another without a \
          client's key; not judged {}",
-        route["requests"],
-        route["duplicates"],
-        answers["same"],
-        answers["other"],
-        answers["other_derived"],
-        route["not_judged"],
+        route.requests,
+        route.duplicates,
+        answers.same,
+        answers.other,
+        answers.other_derived,
+        route.not_judged,
     )
 }

@@ -5,10 +5,15 @@ use std::collections::HashSet;
 use std::io::Write;
 
 use clap::Args;
-use http::Method;
-use serde_json::{Value, json};
+use oncegate_admin_api::internal::{
+    AuditedRequest, Draining, Fleet, FleetDifference, FleetMember, Level, Process, Reload,
+    RouteStatus, RouteWarning, Status, UnknownTotals,
+};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
 
-use super::admin_client::{AdminClient, list, operator_name, text};
+use super::admin_client::{AdminClient, Received, operator_name, or_dash};
 use super::failure::Failure;
 
 #[derive(Args)]
@@ -21,136 +26,143 @@ pub(super) struct AuditedCall {
 }
 
 impl AuditedCall {
-    async fn post(&self, path: &str) -> Result<Value, Failure> {
-        let request = json!({ "by": operator_name(self.by.clone())? });
-        self.admin.call(Method::POST, path, Some(request)).await
+    async fn post<T: DeserializeOwned>(&self, path: &str) -> Result<Received<T>, Failure> {
+        let request = AuditedRequest { by: operator_name(self.by.clone())?, note: None };
+        self.admin.post(path, &request).await
     }
+}
+
+/// What `status --json` prints: three responses in one.
+#[derive(Serialize)]
+struct StatusJson<'a> {
+    #[serde(flatten)]
+    status: &'a Value,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    fleet: Option<&'a Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unknown: Option<&'a Value>,
 }
 
 pub(super) async fn show(admin: AdminClient) -> Result<(), Failure> {
-    let mut response = admin.call(Method::GET, "/status", None).await?;
-    match (admin.call(Method::GET, "/fleet", None).await, response.as_object_mut()) {
-        (Ok(fleet), Some(members)) => drop(members.insert("fleet".to_owned(), fleet)),
+    let status: Received<Status> = admin.get("/status").await?;
+    let fleet: Option<Received<Fleet>> = match admin.get("/fleet").await {
+        Ok(fleet) => Some(fleet),
         // Version 0.2.0 answers 404.
-        (Ok(_), None) | (Err(Failure::UnexpectedState(_)), _) => {}
-        (Err(failure), _) => return Err(failure),
-    }
+        Err(Failure::UnexpectedState(_)) => None,
+        Err(failure) => return Err(failure),
+    };
     // The rest of the status matters most when the store fails. Version 0.2.0 has no totals.
-    if response["store"]["ready"] == true
-        && let Ok(unknown) = admin.call(Method::GET, "/unknown", None).await
-        && let Some(members) = response.as_object_mut()
-    {
-        members.insert("unknown".to_owned(), unknown);
-    }
-    admin.print(&response, |out| print(out, &response))
+    let unknown: Option<Received<UnknownTotals>> = match status.body.store.ready {
+        true => admin.get("/unknown").await.ok(),
+        false => None,
+    };
+    let (fleet, unknown) = (fleet.as_ref(), unknown.as_ref());
+    let json = StatusJson {
+        status: &status.json,
+        fleet: fleet.map(|it| &it.json),
+        unknown: unknown.map(|it| &it.json),
+    };
+    admin.print(&json, |out| {
+        print(out, &status.body, fleet.map(|it| &it.body), unknown.map(|it| &it.body))
+    })
 }
 
 pub(super) async fn reload(call: AuditedCall) -> Result<(), Failure> {
-    let response = call.post("/reload").await?;
-    call.admin.print(&response, |out| print_reload(out, &response, &[]))
+    let response = call.post::<Reload>("/reload").await?;
+    call.admin.print(&response.json, |out| print_reload(out, &response.body, &[]))
 }
 
 pub(super) async fn drain(call: AuditedCall) -> Result<(), Failure> {
-    let response = call.post("/drain").await?;
-    call.admin.print(&response, |out| writeln!(out, "draining"))
+    let response = call.post::<Draining>("/drain").await?;
+    call.admin.print(&response.json, |out| writeln!(out, "draining"))
 }
 
-fn print(out: &mut dyn Write, status: &Value) -> std::io::Result<()> {
-    writeln!(out, "version      {}", text(&status["version"]))?;
-    // Older gateways do not send `process`.
-    if let process @ Value::Object(_) = &status["process"] {
-        writeln!(out, "process      {}, since {}", text(&process["id"]), text(&process["since"]))?;
+fn print(
+    out: &mut dyn Write,
+    status: &Status,
+    fleet: Option<&Fleet>,
+    unknown: Option<&UnknownTotals>,
+) -> std::io::Result<()> {
+    writeln!(out, "version      {}", status.version)?;
+    if let Some(Process { id, since }) = &status.process {
+        writeln!(out, "process      {id}, since {since}")?;
     }
-    let store = &status["store"];
-    match store["ready"] == true {
+    let store = &status.store;
+    match store.ready {
         true => writeln!(out, "store        ready")?,
-        false => writeln!(out, "store        not ready: {}", text(&store["problem"]))?,
+        false => writeln!(out, "store        not ready: {}", or_dash(&store.problem))?,
     }
-    if let url @ Value::String(_) = &store["url"] {
-        writeln!(out, "             {}", text(url))?;
+    if let Some(url) = &store.url {
+        writeln!(out, "             {url}")?;
     }
-    if let found @ Value::String(_) = &store["at_start"] {
-        writeln!(out, "             at this gateway's start it was {}", text(found))?;
+    if let Some(found) = &store.at_start {
+        writeln!(out, "             at this gateway's start it was {found}")?;
     }
-    for warning in list(&store["warnings"]) {
-        writeln!(out, "             {}", text(warning))?;
+    for warning in &store.warnings {
+        writeln!(out, "             {warning}")?;
     }
-    for warning in list(&status["warnings"]) {
-        writeln!(out, "warning      {}", text(warning))?;
+    for warning in &status.warnings {
+        writeln!(out, "warning      {warning}")?;
     }
-    for warning in list(&status["route_warnings"]) {
-        writeln!(
-            out,
-            "warning      {}: {}",
-            text(&warning["operation"]),
-            text(&warning["detail"])
-        )?;
+    for RouteWarning { operation, detail, .. } in &status.route_warnings {
+        writeln!(out, "warning      {operation}: {detail}")?;
     }
-    if status["draining"] == true {
+    if status.draining {
         writeln!(out, "draining     yes")?;
     }
-    writeln!(out, "executing    {}", text(&status["reservations_held"]))?;
-    print_unknown(out, &status["unknown"])?;
-    let (number, since) = (text(&status["generation"]), text(&status["since"]));
-    writeln!(out, "policies     generation {number}, since {since}")?;
-    if !status["last_reload"].is_null() {
-        print_reload(out, &status["last_reload"], list(&status["route_warnings"]))?;
+    writeln!(out, "executing    {}", status.reservations_held)?;
+    print_unknown(out, unknown)?;
+    writeln!(out, "policies     generation {}, since {}", status.generation, status.since)?;
+    if let Some(reload) = &status.last_reload {
+        print_reload(out, reload, &status.route_warnings)?;
     }
-    print_fleet(out, &status["fleet"])?;
-    for route in list(&status["routes"]) {
-        let mode = if route["guarded"] == true { text(&route["mode"]) } else { "open".to_owned() };
-        let level = match route["level"].as_str() {
-            Some("exactly-once") => ", exactly once",
-            Some("fallen-back") => ", fallen back to at most once",
-            Some(_) | None => "",
+    if let Some(fleet) = fleet {
+        print_fleet(out, fleet)?;
+    }
+    for RouteStatus { operation, matcher, upstream, guarded, mode, level, .. } in &status.routes {
+        let mode = if *guarded { or_dash(mode) } else { "open".to_owned() };
+        let level = match level {
+            Some(Level::ExactlyOnce) => ", exactly once",
+            Some(Level::FallenBack) => ", fallen back to at most once",
+            Some(Level::AtMostOnce | Level::Other) | None => "",
         };
-        writeln!(
-            out,
-            "route        {:<7} {} ({}) to {}{level}",
-            mode,
-            text(&route["operation"]),
-            text(&route["match"]),
-            text(&route["upstream"])
-        )?;
+        writeln!(out, "route        {mode:<7} {operation} ({matcher}) to {upstream}{level}")?;
     }
-    for plugin in list(&status["plugins"]) {
-        writeln!(out, "plugin       {} {}", text(&plugin["name"]), text(&plugin["sha256"]))?;
+    for plugin in &status.plugins {
+        writeln!(out, "plugin       {} {}", plugin.name, plugin.sha256)?;
     }
     Ok(())
 }
 
-fn print_unknown(out: &mut dyn Write, unknown: &Value) -> std::io::Result<()> {
-    let Some(total) = unknown["total"].as_u64() else {
+fn print_unknown(out: &mut dyn Write, unknown: Option<&UnknownTotals>) -> std::io::Result<()> {
+    let Some(&UnknownTotals { total, complete, .. }) = unknown else {
         return writeln!(out, "unknown      cannot be counted");
     };
-    let so_far = if unknown["complete"] == true { "" } else { " so far" };
+    let so_far = if complete { "" } else { " so far" };
     let advice = if total > 0 { "; see `oncegate keys unknown`" } else { "" };
     writeln!(out, "unknown      {total}{so_far}{advice}")
 }
 
-fn print_fleet(out: &mut dyn Write, fleet: &Value) -> std::io::Result<()> {
+fn print_fleet(out: &mut dyn Write, fleet: &Fleet) -> std::io::Result<()> {
     // These texts come from other machines.
-    let text = |value: &Value| text(value).replace(char::is_control, "\u{fffd}");
-    let gateways = list(&fleet["gateways"]);
-    let width =
-        gateways.iter().map(|one| text(&one["name"]).chars().count()).max().unwrap_or_default();
-    for gateway in gateways {
+    let printable = |text: &String| text.replace(char::is_control, "\u{fffd}");
+    let width = fleet.gateways.iter().map(|one| one.name.chars().count()).max().unwrap_or_default();
+    for gateway in &fleet.gateways {
+        let FleetMember { state, name, version, policy_digest, since, last_seen, .. } = gateway;
         let [state, name, version, policy, since, seen] =
-            ["state", "name", "version", "policy_digest", "since", "last_seen"]
-                .map(|member| text(&gateway[member]));
-        let this = if gateway["is_this"] == true { " (this one)" } else { "" };
+            [state, name, version, policy_digest, &since.0, &last_seen.0].map(printable);
+        let this = if gateway.is_this { " (this one)" } else { "" };
         writeln!(
             out,
             "gateway      {state:<7} {name:<width$} {version}, policy {policy}, since {since}, last seen {seen}{this}"
         )?;
     }
-    if fleet["has_unlisted"] == true {
+    if fleet.has_unlisted {
         writeln!(out, "gateway      others of an earlier release, which cannot be listed")?;
     }
-    for difference in list(&fleet["differences"]) {
-        let [what, since, detail] =
-            ["what", "since", "detail"].map(|member| text(&difference[member]));
-        let danger = if difference["can_run_twice"] == true { ": A KEY CAN RUN TWICE" } else { "" };
+    for FleetDifference { what, since, can_run_twice, detail } in &fleet.differences {
+        let [what, since, detail] = [what, &since.0, detail].map(printable);
+        let danger = if *can_run_twice { ": A KEY CAN RUN TWICE" } else { "" };
         writeln!(out, "difference   {what}, since {since}{danger}")?;
         writeln!(out, "             {detail}")?;
     }
@@ -158,24 +170,26 @@ fn print_fleet(out: &mut dyn Write, fleet: &Value) -> std::io::Result<()> {
 }
 
 /// Leaves out the notes that repeat a route warning of `printed`.
-fn print_reload(out: &mut dyn Write, reload: &Value, printed: &[Value]) -> std::io::Result<()> {
-    let at = text(&reload["at"]);
-    let generation = &reload["generation"];
-    let result = match (reload["waits_until"].is_null(), reload["ok"] == true) {
-        (true, true) => format!("applied, generation {generation}"),
-        (true, false) => "refused, the old policies keep serving".to_owned(),
-        (false, _) => format!("waits to remove a guard, generation {generation} serves"),
+fn print_reload(
+    out: &mut dyn Write,
+    reload: &Reload,
+    printed: &[RouteWarning],
+) -> std::io::Result<()> {
+    let Reload { at, generation, .. } = reload;
+    let result = match (&reload.waits_until, reload.ok) {
+        (None, true) => format!("applied, generation {generation}"),
+        (None, false) => "refused, the old policies keep serving".to_owned(),
+        (Some(_), _) => format!("waits to remove a guard, generation {generation} serves"),
     };
     writeln!(out, "reload       {at}: {result}")?;
-    for why in reload["error"].as_str().unwrap_or_default().lines() {
+    for why in reload.error.as_deref().unwrap_or_default().lines() {
         writeln!(out, "             {why}")?;
     }
-    for section in list(&reload["needs_restart"]) {
-        writeln!(out, "             [{}] needs a restart", text(section))?;
+    for section in &reload.needs_restart {
+        writeln!(out, "             [{section}] needs a restart")?;
     }
-    let as_note =
-        |it: &Value| format!("route `{}`: {}", text(&it["operation"]), text(&it["detail"]));
+    let as_note = |it: &RouteWarning| format!("route `{}`: {}", it.operation, it.detail);
     let printed: HashSet<String> = printed.iter().map(as_note).collect();
-    let mut notes = list(&reload["notes"]).iter().map(text).filter(|note| !printed.contains(note));
+    let mut notes = reload.notes.iter().filter(|note| !printed.contains(*note));
     notes.try_for_each(|note| writeln!(out, "             {note}"))
 }

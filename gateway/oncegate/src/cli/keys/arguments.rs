@@ -3,18 +3,10 @@
 use std::io::{BufRead as _, IsTerminal as _, Read as _};
 use std::time::{Duration, SystemTime};
 
-use serde_json::Value;
-
 use crate::cli::failure::Failure;
 
 /// More than any header that a gateway accepts.
 const STDIN_LINE_BYTES_MAX: u64 = 128 << 10;
-
-pub(super) fn set_optional(request: &mut Value, name: &str, value: Option<impl Into<Value>>) {
-    if let Some(value) = value {
-        request[name] = value.into();
-    }
-}
 
 /// Returns the arguments, with the next line of standard input for each `-`. Other users of the machine
 /// can see the arguments of a process. Further input is refused, because it would seem to have been used.

@@ -1,12 +1,10 @@
 //! `oncegate keys erase`: erases stored answers and kept keys. Their operations stay done.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
 use clap::{ArgGroup, Args};
+use oncegate_admin_api::internal::{EraseCounts, EraseRequest, Whose};
 use oncegate_config::terminal::print_stderr;
-use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
 use super::arguments::{arguments_or_stdin, check_identity};
 use super::progress::scan;
@@ -58,38 +56,20 @@ pub(super) struct Erase {
     note: Option<String>,
 }
 
-/// One page of `/keys/erase`, or the sum of all.
-#[derive(Default, Serialize, Deserialize)]
-struct Counts {
-    applied: bool,
-    answers: u64,
-    kept_keys: u64,
-    operations: BTreeMap<String, u64>,
-    running: u64,
-    unlabelled: u64,
-    unreadable: u64,
-    not_covered: BTreeSet<String>,
-    /// The records there that may be the caller's. A gateway of 0.3.0 does not count them.
-    not_covered_records: Option<u64>,
-    /// Whether a record was selected, even one that has nothing to erase.
-    #[serde(default)]
-    found: bool,
-    scanned: u64,
-}
-
 impl Erase {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let request = json!({
-            "whose": self.whose()?,
-            "operation": self.operation,
-            "apply": self.apply,
-            "by": self.by,
-            "note": self.note,
-        });
-        let mut total = Counts { applied: self.apply, ..Counts::default() };
+        let request = EraseRequest {
+            whose: self.whose()?,
+            operation: self.operation.clone(),
+            apply: self.apply,
+            by: self.by.clone(),
+            note: self.note.clone(),
+            from: None,
+        };
+        let mut total = EraseCounts { applied: self.apply, ..EraseCounts::default() };
         let activity = if self.apply { "erasing" } else { "counting" };
-        let scanned = scan(&self.admin, "/keys/erase", request, activity, |page| {
-            total.add(serde_json::from_value(page).map_err(anyhow::Error::from)?);
+        let scanned = scan(&self.admin, request, activity, |page| {
+            add(&mut total, page.counts);
             Ok(())
         })
         .await;
@@ -97,7 +77,7 @@ impl Erase {
             print_stderr("oncegate: stopped before the end of the store. Run the command again");
         }
         scanned?;
-        self.admin.print(&json!(total), |out| self.print(out, &total))?;
+        self.admin.print(&total, |out| self.print(out, &total))?;
         let gaps = self.gaps(&total);
         match self.apply && !gaps.is_empty() {
             true => Err(Failure::UnexpectedState(format!(
@@ -109,12 +89,12 @@ impl Erase {
     }
 
     /// Why something that was to be erased may still be replayed.
-    fn gaps(&self, total: &Counts) -> Vec<&'static str> {
+    fn gaps(&self, total: &EraseCounts) -> Vec<&'static str> {
         let is_search = self.record.is_none();
         let gaps = [
             (self.found_nobody(total), "no record has this scope"),
             (total.running > 0, "executions may still be running, so run the command again later"),
-            (total.has_uncovered(), "some operations are not covered"),
+            (has_uncovered(total), "some operations are not covered"),
             (is_search && total.unlabelled > 0, "some answers have no label"),
             (is_search && total.unreadable > 0, "some records are unreadable"),
         ];
@@ -122,26 +102,26 @@ impl Erase {
     }
 
     /// A misspelled scope looks like this. An erased record still names its caller.
-    fn found_nobody(&self, total: &Counts) -> bool {
+    fn found_nobody(&self, total: &EraseCounts) -> bool {
         self.scope.is_some() && !total.found && total.operations.is_empty() && total.running == 0
     }
 
-    fn whose(&self) -> Result<Value, Failure> {
+    fn whose(&self) -> Result<Whose, Failure> {
         let [scope] = arguments_or_stdin([self.scope.as_deref()])?;
         Ok(match (scope, &self.like, &self.record) {
-            (Some(scope), _, _) => json!({ "scope": scope.trim() }),
+            (Some(scope), _, _) => Whose::Scope(scope.trim().to_owned()),
             (_, Some(identity), _) => {
-                check_identity(identity).map(|()| json!({ "like": identity }))?
+                check_identity(identity).map(|()| Whose::Like(identity.clone()))?
             }
             (_, _, Some(identity)) => {
-                check_identity(identity).map(|()| json!({ "record": identity }))?
+                check_identity(identity).map(|()| Whose::Record(identity.clone()))?
             }
-            (None, None, None) => json!("unlabelled"),
+            (None, None, None) => Whose::Unlabelled,
         })
     }
 
-    fn print(&self, out: &mut dyn Write, total: &Counts) -> std::io::Result<()> {
-        let Counts { answers, kept_keys, running, unlabelled, unreadable, .. } = total;
+    fn print(&self, out: &mut dyn Write, total: &EraseCounts) -> std::io::Result<()> {
+        let EraseCounts { answers, kept_keys, running, unlabelled, unreadable, .. } = total;
         for (operation, records) in &total.operations {
             writeln!(out, "{records:>7}  {operation}")?;
         }
@@ -166,7 +146,7 @@ impl Erase {
         }
         let names: Vec<&str> =
             total.not_covered.iter().map(String::as_str).filter(|name| *name != NO_ROUTE).collect();
-        if total.has_uncovered() && !names.is_empty() {
+        if has_uncovered(total) && !names.is_empty() {
             writeln!(
                 out,
                 "Not covered: {}. There the scope is shared, takes other values, or may be narrowed \
@@ -202,24 +182,23 @@ impl Erase {
     }
 }
 
-impl Counts {
-    fn has_uncovered(&self) -> bool {
-        !self.not_covered.is_empty() && self.not_covered_records != Some(0)
-    }
+/// A gateway of 0.3.0 does not count the records that are not covered.
+fn has_uncovered(total: &EraseCounts) -> bool {
+    !total.not_covered.is_empty() && total.not_covered_records != Some(0)
+}
 
-    fn add(&mut self, page: Self) {
-        self.answers += page.answers;
-        self.kept_keys += page.kept_keys;
-        self.running += page.running;
-        self.unlabelled += page.unlabelled;
-        self.unreadable += page.unreadable;
-        self.scanned += page.scanned;
-        self.found |= page.found;
-        let so_far = self.not_covered_records.unwrap_or_default();
-        self.not_covered_records = page.not_covered_records.map(|records| so_far + records);
-        self.not_covered.extend(page.not_covered);
-        for (operation, records) in page.operations {
-            *self.operations.entry(operation).or_default() += records;
-        }
+fn add(total: &mut EraseCounts, page: EraseCounts) {
+    total.answers += page.answers;
+    total.kept_keys += page.kept_keys;
+    total.running += page.running;
+    total.unlabelled += page.unlabelled;
+    total.unreadable += page.unreadable;
+    total.scanned += page.scanned;
+    total.found |= page.found;
+    let so_far = total.not_covered_records.unwrap_or_default();
+    total.not_covered_records = page.not_covered_records.map(|records| so_far + records);
+    total.not_covered.extend(page.not_covered);
+    for (operation, records) in page.operations {
+        *total.operations.entry(operation).or_default() += records;
     }
 }

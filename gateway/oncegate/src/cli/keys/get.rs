@@ -3,11 +3,10 @@
 use std::io::Write;
 
 use clap::Args;
-use http::Method;
-use serde_json::{Value, json};
+use oncegate_admin_api::internal::{AnswerSummary, FindRequest, FoundRecord, Record, Resolved};
 
 use super::arguments::arguments_or_stdin;
-use crate::cli::admin_client::{AdminClient, list, text};
+use crate::cli::admin_client::{AdminClient, Received, or_dash};
 use crate::cli::failure::Failure;
 
 #[derive(Args)]
@@ -31,18 +30,20 @@ pub(super) struct Get {
 
 impl Get {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let record = match (&self.identity, &self.key) {
+        let record: Received<Record> = match (&self.identity, &self.key) {
             (Some(identity), _) => {
                 check_digits(identity)?;
-                self.admin.call(Method::GET, &format!("/keys/{identity}"), None).await?
+                self.admin.get(&format!("/keys/{identity}")).await?
             }
             (None, key) => {
                 let [scope, key] = arguments_or_stdin([self.scope.as_deref(), key.as_deref()])?;
-                let request = json!({ "operation": self.operation, "scope": scope, "key": key });
-                self.admin.call(Method::POST, "/keys/find", Some(request)).await?["record"].take()
+                // The parser of the arguments demands both.
+                let (operation, key) = self.operation.clone().zip(key).unwrap_or_default();
+                let request = FindRequest { operation, scope, key };
+                self.admin.post::<FoundRecord<_>>("/keys/find", &request).await?.record
             }
         };
-        self.admin.print(&record, |out| print_record(out, &record))
+        self.admin.print(&record.json, |out| print_record(out, &record.body))
     }
 }
 
@@ -55,45 +56,43 @@ fn check_digits(text: &str) -> Result<(), Failure> {
     }
 }
 
-fn print_record(out: &mut dyn Write, record: &Value) -> std::io::Result<()> {
-    let names = [
-        ("identity", "identity"),
-        ("operation", "operation"),
-        ("request", "request"),
-        ("key", "key"),
-        ("state", "state"),
-        ("reason", "reason"),
-        ("since", "since"),
-        ("reserved", "reserved_at"),
-        ("lease until", "lease_until"),
-        ("expires", "expires_at"),
-        ("fence", "fence"),
+fn print_record(out: &mut dyn Write, record: &Record) -> std::io::Result<()> {
+    let fence = record.fence.map(|fence| fence.to_string());
+    let lines = [
+        ("identity", Some(&record.identity)),
+        ("operation", record.operation.as_ref()),
+        ("request", record.request.as_ref()),
+        ("key", record.key.as_ref()),
+        ("state", Some(&record.state.0)),
+        ("reason", record.reason.as_ref()),
+        ("since", record.since.as_ref().map(|time| &time.0)),
+        ("reserved", record.reserved_at.as_ref().map(|time| &time.0)),
+        ("lease until", record.lease_until.as_ref().map(|time| &time.0)),
+        ("expires", record.expires_at.as_ref().map(|time| &time.0)),
+        ("fence", fence.as_ref()),
     ];
-    for (label, name) in names.iter().filter(|(_, name)| !record[*name].is_null()) {
-        writeln!(out, "{label:<12} {}", text(&record[*name]))?;
-    }
-    let answer = &record["answer"];
-    if answer["kept"] == true {
-        let headers: Vec<String> = list(&answer["headers"]).iter().map(text).collect();
-        writeln!(
-            out,
-            "answer       status {}, {} bytes, headers: {}",
-            text(&answer["status"]),
-            text(&answer["body_bytes"]),
-            headers.join(", "),
-        )?;
-    } else if !answer.is_null() {
-        match answer["status"].as_u64() {
-            Some(status) => writeln!(out, "answer       status {status}, not kept")?,
-            None => writeln!(out, "answer       not known")?,
+    for (label, value) in lines {
+        if let Some(value) = value {
+            writeln!(out, "{label:<12} {value}")?;
         }
     }
-    let resolved = &record["resolved"];
-    if !resolved.is_null() {
-        let [outcome, by, at] = ["outcome", "by", "at"].map(|name| text(&resolved[name]));
-        let which = if resolved["fence"] == record["fence"] { "" } else { "an earlier attempt, " };
-        writeln!(out, "resolved     {which}as {outcome} by {by}, at {at}")?;
+    match &record.answer {
+        Some(AnswerSummary::Kept { status, headers, body_bytes, .. }) => {
+            let headers = headers.join(", ");
+            writeln!(out, "answer       status {status}, {body_bytes} bytes, headers: {headers}")?;
+        }
+        Some(AnswerSummary::NotKept { status: Some(status), .. }) => {
+            writeln!(out, "answer       status {status}, not kept")?
+        }
+        Some(AnswerSummary::NotKept { status: None, .. }) => {
+            writeln!(out, "answer       not known")?
+        }
+        None => {}
     }
-    let can = if record["resolvable"] == true { "yes" } else { "no" };
+    if let Some(Some(Resolved { outcome, by, at, fence, .. })) = &record.resolved {
+        let which = if *fence == record.fence { "" } else { "an earlier attempt, " };
+        writeln!(out, "resolved     {which}as {outcome} by {by}, at {}", or_dash(at))?;
+    }
+    let can = if record.resolvable { "yes" } else { "no" };
     writeln!(out, "resolvable   {can}")
 }

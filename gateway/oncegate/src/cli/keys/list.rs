@@ -5,14 +5,15 @@ use std::time::SystemTime;
 
 use clap::builder::PossibleValuesParser;
 use clap::{Args, ValueEnum};
-use http::Method;
+use oncegate_admin_api::internal::{Record, RecordList};
 use oncegate_config::terminal::print_stderr;
 use oncegate_core::{Operation, UnknownReason};
-use serde_json::Value;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
 
 use super::arguments::{format_time, parse_time};
 use super::progress::{counter, too_old};
-use crate::cli::admin_client::{AdminClient, list, text};
+use crate::cli::admin_client::{AdminClient, Received, or_dash};
 use crate::cli::failure::Failure;
 
 /// The most records that the admin API lists at a time.
@@ -56,6 +57,38 @@ pub(super) struct List {
     order: Option<String>,
 }
 
+/// All pages as one.
+struct Listing {
+    /// The last page, with the records of all.
+    list: RecordList,
+    json: ListingJson,
+}
+
+/// The same as the gateway has sent it, for `--json`.
+#[derive(Serialize, Deserialize)]
+struct ListingJson {
+    keys: Vec<Value>,
+    /// `None` with `--all`.
+    limit: Option<usize>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    complete: Option<bool>,
+    #[serde(flatten)]
+    rest: Map<String, Value>,
+}
+
+/// One record, as `keys resolve -` reads it. `keys reconcile` prints it too, also as JSON.
+#[derive(Default, Serialize)]
+pub(super) struct RecordLine<'a> {
+    pub(super) identity: &'a str,
+    pub(super) state: &'a str,
+    pub(super) reason: Option<&'a str>,
+    pub(super) since: Option<String>,
+    pub(super) fence: Option<u64>,
+    pub(super) operation: Option<&'a str>,
+    pub(super) request: Option<&'a str>,
+    pub(super) key: Option<&'a str>,
+}
+
 impl List {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let state = match self.state {
@@ -63,16 +96,16 @@ impl List {
             StateFilter::InFlight => "in-flight",
             StateFilter::All => "all",
         };
-        let found = self.find(state).await?;
-        if found["complete"] == false {
+        let Listing { list, json } = self.find(state).await?;
+        if list.complete == Some(false) {
             print_stderr(
                 "oncegate: the list is incomplete: a gateway is scanning the store for more",
             );
         }
-        self.admin.print(&found, |out| print(&mut BufWriter::new(out), &found, state))
+        self.admin.print(&json, |out| print(&mut BufWriter::new(out), &list, state))
     }
 
-    async fn find(&self, state: &str) -> Result<Value, Failure> {
+    async fn find(&self, state: &str) -> Result<Listing, Failure> {
         let filters = [
             ("operation", self.operation.as_ref().map(Operation::to_string)),
             ("reason", self.reason.clone()),
@@ -93,7 +126,7 @@ impl List {
         let found = self.pages(state, &format!("{filters}{order}")).await;
         let is_too_old =
             matches!(&found, Err(Failure::Invalid(rule)) if rule.contains("order: is not known"));
-        let is_incomplete = found.as_ref().is_ok_and(|found| found["complete"] == false);
+        let is_incomplete = found.as_ref().is_ok_and(|found| found.list.complete == Some(false));
         match filters.is_empty() {
             // A scan has no order, but misses nothing.
             true if is_too_old || is_incomplete => self.pages(state, "").await,
@@ -103,64 +136,79 @@ impl List {
     }
 
     /// Fetches pages until there are enough records, or no more.
-    async fn pages(&self, state: &str, filters: &str) -> Result<Value, Failure> {
+    async fn pages(&self, state: &str, filters: &str) -> Result<Listing, Failure> {
         let wanted = if self.all { usize::MAX } else { self.limit };
-        let (mut keys, mut from, mut is_complete) = (Vec::new(), String::new(), true);
+        let (mut keys, mut keys_json) = (Vec::new(), Vec::new());
+        let (mut from, mut is_complete) = (String::new(), true);
         let progress = counter("listing");
         loop {
             let limit = PAGE_RECORDS.min(wanted - keys.len());
             let path = format!("/keys?state={state}&limit={limit}{filters}{from}");
-            let mut found = self.admin.call(Method::GET, &path, None).await?;
-            let Some(Value::Array(more)) = found.get_mut("keys").map(Value::take) else {
-                return Err(anyhow::anyhow!("the answer is not that of an admin API").into());
-            };
-            progress.inc(more.len() as u64);
-            keys.extend(more);
-            is_complete &= found["complete"] != false;
-            match found["next"].as_str() {
+            let Received::<RecordList> { body: mut page, json } = self.admin.get(&path).await?;
+            let mut json: ListingJson =
+                serde_json::from_value(json).map_err(anyhow::Error::from)?;
+            progress.inc(page.keys.len() as u64);
+            keys.append(&mut page.keys);
+            keys_json.append(&mut json.keys);
+            is_complete &= page.complete != Some(false);
+            match &page.next {
                 Some(next) if keys.len() < wanted => from = format!("&from={next}"),
                 Some(_) | None => {
-                    found["keys"] = keys.into();
-                    found["limit"] = (!self.all).then_some(self.limit).into();
-                    if !is_complete {
-                        found["complete"] = false.into();
-                    }
-                    return Ok(found);
+                    let complete = if is_complete { page.complete } else { Some(false) };
+                    let limit = (!self.all).then_some(self.limit);
+                    return Ok(Listing {
+                        list: RecordList { keys, complete, ..page },
+                        json: ListingJson { keys: keys_json, limit, complete, rest: json.rest },
+                    });
                 }
             }
         }
     }
 }
 
-fn print(out: &mut dyn Write, found: &Value, state: &str) -> std::io::Result<()> {
-    let keys = list(&found["keys"]);
-    keys.iter().try_for_each(|record| print_line(out, record))?;
-    let more = match (found["more"] == true, found["total"].as_u64()) {
+fn print(out: &mut dyn Write, list: &RecordList, state: &str) -> std::io::Result<()> {
+    list.keys.iter().try_for_each(|record| RecordLine::of(record).print(out))?;
+    let more = match (list.more, list.total) {
         (false, _) => String::new(),
         (true, None) => ", and there are more".to_owned(),
         (true, Some(total)) => format!(", and there are more: {total} in all"),
     };
-    writeln!(out, "{} {state}{more}", keys.len())?;
+    writeln!(out, "{} {state}{more}", list.keys.len())?;
     out.flush()
 }
 
-/// One record, as `keys resolve -` reads it. A kept request and a kept key come last, as JSON strings.
-pub(super) fn print_line(out: &mut dyn Write, record: &Value) -> std::io::Result<()> {
-    write!(
-        out,
-        "{}  {:<10}  {:<17}  {}  fence {}  {}",
-        text(&record["identity"]),
-        text(&record["state"]),
-        text(&record["reason"]),
-        text(&record["since"]),
-        text(&record["fence"]),
-        text(&record["operation"]),
-    )?;
-    if !record["request"].is_null() {
-        write!(out, "  request {}", record["request"])?;
+impl<'a> RecordLine<'a> {
+    fn of(record: &'a Record) -> Self {
+        Self {
+            identity: &record.identity,
+            state: &record.state.0,
+            reason: record.reason.as_deref(),
+            since: record.since.as_ref().map(ToString::to_string),
+            fence: record.fence,
+            operation: record.operation.as_deref(),
+            request: record.request.as_deref(),
+            key: record.key.as_deref(),
+        }
     }
-    match record["key"].is_null() {
-        true => writeln!(out),
-        false => writeln!(out, "  key {}", record["key"]),
+
+    /// A kept request and a kept key come last, as JSON strings.
+    pub(super) fn print(&self, out: &mut dyn Write) -> std::io::Result<()> {
+        write!(
+            out,
+            "{}  {:<10}  {:<17}  {}  fence {}  {}",
+            self.identity,
+            self.state,
+            or_dash(&self.reason),
+            or_dash(&self.since),
+            or_dash(&self.fence),
+            or_dash(&self.operation)
+        )?;
+        if let Some(request) = self.request {
+            write!(out, "  request {}", json!(request))?;
+        }
+        match self.key {
+            None => writeln!(out),
+            Some(key) => writeln!(out, "  key {}", json!(key)),
+        }
     }
 }

@@ -4,27 +4,34 @@ use std::collections::HashSet;
 use std::io::{BufRead, Read as _};
 
 use clap::ValueEnum;
-use http::Method;
+use oncegate_admin_api::internal::{
+    Attempt, AttemptResult, ExportRange, RESOLVE_KEYS_MAX, RequestedOutcome, ResolveManyRequest,
+    ResolvedMany, SeenRecord,
+};
 use oncegate_config::terminal::print_stderr;
-use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
 use super::arguments::check_identity;
-use super::progress::{call_new, counter};
+use super::progress::{counter, or_too_old};
 use crate::cli::admin_client::AdminClient;
 use crate::cli::failure::Failure;
 
-/// The most records that the admin API resolves at a time.
-const BATCH_RECORDS: usize = 1000;
 /// A line of `keys list` has at most 2,000 bytes.
 const LINE_BYTES_MAX: u64 = 4096;
 const LINES_MAX: usize = 10_000_000;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
-#[serde(rename_all = "kebab-case")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Outcome {
     NeverHappened,
     Completed,
+}
+
+impl From<Outcome> for RequestedOutcome {
+    fn from(outcome: Outcome) -> Self {
+        match outcome {
+            Outcome::NeverHappened => Self::NeverHappened,
+            Outcome::Completed => Self::Completed,
+        }
+    }
 }
 
 /// Who resolves, and why.
@@ -33,75 +40,48 @@ pub(super) struct Author {
     pub(super) note: Option<String>,
 }
 
-/// A record as the operator saw it. An unreadable one has no fence.
-#[derive(Debug, PartialEq, Eq, Serialize)]
-pub(super) struct Seen {
-    pub(super) identity: String,
-    pub(super) fence: Option<u64>,
-    /// With an export: the digest of the key that it lacks.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) key_digest: Option<String>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub(super) enum Verdict {
-    Resolved,
-    MovedOn,
-    NoRecord,
-    Failed,
-}
-
-#[derive(Serialize, Deserialize)]
-pub(super) struct Attempt {
-    pub(super) identity: String,
-    pub(super) result: Verdict,
-}
-
-#[derive(Deserialize)]
-struct BatchAnswer {
-    results: Vec<Attempt>,
-}
-
 /// Resolves the records in batches, and adds the results to `attempts`.
 pub(super) async fn resolve(
     admin: &AdminClient,
-    records: &[Seen],
-    outcome: Outcome,
-    export: Option<&Value>,
+    records: &[SeenRecord],
+    outcome: RequestedOutcome,
+    export: Option<&ExportRange>,
     author: &Author,
     attempts: &mut Vec<Attempt>,
 ) -> Result<(), Failure> {
     let progress = counter("resolving");
-    for batch in records.chunks(BATCH_RECORDS) {
-        let mut request =
-            json!({ "keys": batch, "outcome": outcome, "by": author.by, "note": author.note });
-        if let Some(export) = export {
-            request["export"] = export.clone();
-        }
-        let answer = call_new(admin, Method::POST, "/keys/resolve", Some(request)).await;
+    for batch in records.chunks(RESOLVE_KEYS_MAX) {
+        let request = ResolveManyRequest {
+            keys: batch.to_vec(),
+            outcome,
+            by: author.by.clone(),
+            note: author.note.clone(),
+            export: export.cloned(),
+        };
+        let answer =
+            admin.post::<ResolvedMany>("/keys/resolve", &request).await.map_err(or_too_old);
         if answer.is_err() && !attempts.is_empty() {
             progress.finish_and_clear();
-            let resolved = count(attempts, Verdict::Resolved);
+            let resolved = count(attempts, AttemptResult::Resolved);
             print_stderr(format_args!(
                 "oncegate: stopped after {resolved} resolved records. It is safe to run the command again"
             ));
         }
-        let answer: BatchAnswer = serde_json::from_value(answer?).map_err(anyhow::Error::from)?;
-        attempts.extend(answer.results);
+        attempts.extend(answer?.results);
         progress.inc(batch.len() as u64);
     }
     Ok(())
 }
 
-pub(super) fn count(attempts: &[Attempt], verdict: Verdict) -> usize {
+pub(super) fn count(attempts: &[Attempt], verdict: AttemptResult) -> usize {
     attempts.iter().filter(|attempt| attempt.result == verdict).count()
 }
 
 /// The command's result, which is an error if a record was not resolved.
 pub(super) fn check(attempts: &[Attempt]) -> Result<(), Failure> {
-    let failed = count(attempts, Verdict::Failed);
-    let changed = count(attempts, Verdict::MovedOn) + count(attempts, Verdict::NoRecord);
+    let failed = count(attempts, AttemptResult::Failed);
+    let changed =
+        count(attempts, AttemptResult::MovedOn) + count(attempts, AttemptResult::NoRecord);
     if failed > 0 {
         return Err(Failure::Failed(anyhow::anyhow!(
             "not resolved: {failed}. The store failed, or the gateway cannot read these records. It \
@@ -119,30 +99,30 @@ pub(super) fn check(attempts: &[Attempt]) -> Result<(), Failure> {
 /// `keys resolve -`. Nothing is resolved unless all of the input is valid.
 pub(super) async fn resolve_listed(
     admin: &AdminClient,
-    outcome: Outcome,
+    outcome: RequestedOutcome,
     author: &Author,
 ) -> Result<(), Failure> {
     let records = read_list(std::io::stdin().lock()).map_err(Failure::Invalid)?;
     let mut attempts = Vec::new();
     resolve(admin, &records, outcome, None, author, &mut attempts).await?;
-    let resolved = count(&attempts, Verdict::Resolved);
-    let answer = json!({ "outcome": outcome, "resolved": resolved, "results": attempts });
+    let resolved = count(&attempts, AttemptResult::Resolved);
+    let answer = ResolvedMany { outcome, resolved, results: attempts };
     admin.print(&answer, |out| {
-        for Attempt { identity, result } in &attempts {
+        for Attempt { identity, result } in &answer.results {
             match result {
-                Verdict::Resolved => {}
-                Verdict::MovedOn => writeln!(out, "{identity}  has changed")?,
-                Verdict::NoRecord => writeln!(out, "{identity}  is gone")?,
-                Verdict::Failed => writeln!(out, "{identity}  failed")?,
+                AttemptResult::Resolved => {}
+                AttemptResult::MovedOn => writeln!(out, "{identity}  has changed")?,
+                AttemptResult::NoRecord => writeln!(out, "{identity}  is gone")?,
+                AttemptResult::Failed => writeln!(out, "{identity}  failed")?,
             }
         }
-        writeln!(out, "{resolved} of {} resolved", attempts.len())
+        writeln!(out, "{resolved} of {} resolved", answer.results.len())
     })?;
-    check(&attempts)
+    check(&answer.results)
 }
 
 /// Reads the lines of `keys list`. Empty lines and the line with the count are skipped.
-fn read_list(mut input: impl BufRead) -> Result<Vec<Seen>, String> {
+fn read_list(mut input: impl BufRead) -> Result<Vec<SeenRecord>, String> {
     let (mut records, mut known) = (Vec::new(), HashSet::new());
     for number in 1..=LINES_MAX {
         let invalid = |rule: &str| format!("standard input, line {number}: {rule}");
@@ -168,13 +148,13 @@ fn read_list(mut input: impl BufRead) -> Result<Vec<Seen>, String> {
     Err(format!("standard input: must have less than {LINES_MAX} lines"))
 }
 
-fn parse_line(words: &[&str]) -> Option<Seen> {
+fn parse_line(words: &[&str]) -> Option<SeenRecord> {
     let identity = words.first().filter(|word| check_identity(word).is_ok())?.to_ascii_lowercase();
     let fence = match *words.iter().skip_while(|word| **word != "fence").nth(1)? {
         "-" => None,
         digits => Some(digits.parse().ok()?),
     };
-    Some(Seen { identity, fence, key_digest: None })
+    Some(SeenRecord { identity, fence, key_digest: None })
 }
 
 #[cfg(test)]
@@ -182,7 +162,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::cli::keys::list::print_line;
+    use crate::cli::keys::list::RecordLine;
 
     #[test]
     fn a_line_without_a_fence_refuses_the_whole_list() {
@@ -200,9 +180,15 @@ mod tests {
             key in "( fence 1|[ -~]){1,30}",
         ) {
             let mut line = Vec::new();
-            let record = json!({ "identity": identity, "fence": fence, "operation": "fence", "key": key });
-            print_line(&mut line, &record).expect("written");
-            prop_assert_eq!(read_list(&line[..]), Ok(vec![Seen { identity, fence, key_digest: None }]));
+            let record = RecordLine {
+                identity: &identity,
+                fence,
+                operation: Some("fence"),
+                key: Some(&key),
+                ..RecordLine::default()
+            };
+            record.print(&mut line).expect("written");
+            prop_assert_eq!(read_list(&line[..]), Ok(vec![SeenRecord { identity, fence, key_digest: None }]));
         }
 
         #[test]

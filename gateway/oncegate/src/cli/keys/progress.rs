@@ -1,8 +1,9 @@
 //! Admin calls that take many requests: their progress line, and gateways that are too old for them.
 
-use http::Method;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
-use serde_json::Value;
+use oncegate_admin_api::internal::{ErasePage, EraseRequest, LabelsPage, LabelsRequest};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use crate::cli::admin_client::AdminClient;
 use crate::cli::failure::Failure;
@@ -14,19 +15,13 @@ pub(super) fn counter(activity: &'static str) -> ProgressBar {
     bar.with_message(activity).with_finish(ProgressFinish::AndClear)
 }
 
-/// Calls a path that gateways of 0.2.0 do not have. They answer 404 or 405, without a problem document.
-pub(super) async fn call_new(
-    admin: &AdminClient,
-    method: Method,
-    path: &str,
-    body: Option<Value>,
-) -> Result<Value, Failure> {
+/// The failure of a call that gateways of 0.2.0 do not have. They answer 404 or 405, without a problem
+/// document.
+pub(super) fn or_too_old(failure: Failure) -> Failure {
     let is_missing = |text: &str| text.ends_with("(404).") || text.ends_with("(405).");
-    match admin.call(method, path, body).await {
-        Err(Failure::UnexpectedState(text)) if is_missing(&text) => Err(too_old()),
-        Err(Failure::Failed(error)) if is_missing(&error.to_string()) => Err(too_old()),
-        other => other,
-    }
+    let is_too_old = matches!(&failure, Failure::UnexpectedState(text) if is_missing(text))
+        || matches!(&failure, Failure::Failed(error) if is_missing(&error.to_string()));
+    if is_too_old { too_old() } else { failure }
 }
 
 pub(super) fn too_old() -> Failure {
@@ -35,22 +30,58 @@ pub(super) fn too_old() -> Failure {
     Failure::Failed(anyhow::anyhow!(text))
 }
 
-/// Posts `request` for each page of a scan of the store, and passes each answer to `take`.
-pub(super) async fn scan(
+/// The request of a call that scans the store page by page.
+pub(super) trait ScanRequest: Serialize {
+    const PATH: &str;
+    type Page: DeserializeOwned;
+
+    /// How many records a page has read, and the cursor of the next one.
+    fn progress(page: &Self::Page) -> (u64, Option<String>);
+    fn continue_from(&mut self, cursor: String);
+}
+
+impl ScanRequest for EraseRequest {
+    const PATH: &str = "/keys/erase";
+    type Page = ErasePage;
+
+    fn progress(page: &ErasePage) -> (u64, Option<String>) {
+        (page.counts.scanned, page.next.clone())
+    }
+
+    fn continue_from(&mut self, cursor: String) {
+        self.from = Some(cursor);
+    }
+}
+
+impl ScanRequest for LabelsRequest {
+    const PATH: &str = "/keys/labels";
+    type Page = LabelsPage;
+
+    fn progress(page: &LabelsPage) -> (u64, Option<String>) {
+        (page.scanned, page.next.clone())
+    }
+
+    fn continue_from(&mut self, cursor: String) {
+        self.from = Some(cursor);
+    }
+}
+
+/// Posts `request` for each page of a scan of the store, and passes each page to `take`.
+pub(super) async fn scan<R: ScanRequest>(
     admin: &AdminClient,
-    path: &str,
-    mut request: Value,
+    mut request: R,
     activity: &'static str,
-    mut take: impl FnMut(Value) -> Result<(), Failure>,
+    mut take: impl FnMut(R::Page) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let progress = counter(activity);
     loop {
-        let mut page = call_new(admin, Method::POST, path, Some(request.clone())).await?;
-        progress.inc(page["scanned"].as_u64().unwrap_or_default());
-        request["from"] = page.get_mut("next").map(Value::take).unwrap_or_default();
+        let page = admin.post(R::PATH, &request).await.map_err(or_too_old)?;
+        let (scanned, next) = R::progress(&page);
+        progress.inc(scanned);
         take(page)?;
-        if request["from"].is_null() {
-            return Ok(());
+        match next {
+            Some(cursor) => request.continue_from(cursor),
+            None => return Ok(()),
         }
     }
 }

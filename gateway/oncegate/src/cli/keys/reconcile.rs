@@ -21,6 +21,7 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use clap::Args;
+use oncegate_admin_api::internal::{Attempt, RequestedOutcome, SeenRecord};
 use oncegate_core::hex;
 use oncegate_server::KeyDigest;
 
@@ -32,7 +33,7 @@ use self::records::{Others, Range, Unknowns};
 use self::report::Report;
 use super::arguments::{format_time, parse_absolute_time, parse_time};
 use super::export::ExportFile;
-use super::many::{self, Attempt, Author, Outcome, Seen};
+use super::many::{self, Author};
 use crate::cli::admin_client::AdminClient;
 use crate::cli::failure::Failure;
 
@@ -262,15 +263,15 @@ impl Reconcile {
         let author = Author { by: self.by.clone().unwrap_or_default(), note };
         let mut attempts = Vec::new();
         for (action, outcome, export) in [
-            (Action::Completed, Outcome::Completed, None),
-            (Action::NeverHappened, Outcome::NeverHappened, range.map(Range::to_json)),
+            (Action::Completed, RequestedOutcome::Completed, None),
+            (Action::NeverHappened, RequestedOutcome::NeverHappened, range.map(Range::to_export)),
         ] {
-            let seen = plan.records(action).map(|one| Seen {
+            let seen = plan.records(action).map(|one| SeenRecord {
                 identity: one.identity.clone(),
                 fence: one.fence,
                 key_digest: one.key_digest.filter(|_| export.is_some()).map(|key| hex(&key)),
             });
-            let seen: Vec<Seen> = seen.collect();
+            let seen: Vec<SeenRecord> = seen.collect();
             many::resolve(&self.admin, &seen, outcome, export.as_ref(), &author, &mut attempts)
                 .await?;
         }

@@ -5,12 +5,14 @@ use std::io::Read as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
-use http::Method;
-use serde_json::{Value, json};
+use oncegate_admin_api::internal::{
+    ChangedRecord, ForgetRequest, Record, ResolveRequest, SuppliedAnswer,
+};
+use serde::Serialize;
 
-use super::arguments::{check_identity, set_optional};
+use super::arguments::check_identity;
 use super::many::{self, Author, Outcome};
-use crate::cli::admin_client::{AdminClient, operator_name, text};
+use crate::cli::admin_client::{AdminClient, Received, operator_name, or_dash};
 use crate::cli::failure::Failure;
 
 #[derive(Args)]
@@ -67,14 +69,17 @@ impl Resolve {
                 return Err(Failure::Invalid(rule.to_owned()));
             }
             let author = Author { by: operator_name(self.by)?, note: self.note };
-            return many::resolve_listed(&self.admin, self.outcome, &author).await;
+            return many::resolve_listed(&self.admin, self.outcome.into(), &author).await;
         }
         check_identity(&self.identity)?;
         let by = operator_name(self.by.clone())?;
-        let mut request = json!({ "outcome": self.outcome, "by": by });
-        set_optional(&mut request, "note", self.note.as_deref());
-        set_optional(&mut request, "fence", self.fence);
-        set_optional(&mut request, "answer", self.answer()?);
+        let request = ResolveRequest {
+            outcome: self.outcome.into(),
+            answer: self.answer()?,
+            fence: self.fence,
+            by,
+            note: self.note.clone(),
+        };
         let now = match self.outcome {
             Outcome::NeverHappened => "free: the next request with this key runs",
             Outcome::Completed if self.status.is_some() => {
@@ -84,10 +89,10 @@ impl Resolve {
                 "completed, the answer not kept: the next request with this key is told so"
             }
         };
-        change(&self.admin, &format!("/keys/{}/resolve", self.identity), request, now).await
+        change(&self.admin, &format!("/keys/{}/resolve", self.identity), &request, now).await
     }
 
-    fn answer(&self) -> Result<Option<Value>, Failure> {
+    fn answer(&self) -> Result<Option<SuppliedAnswer>, Failure> {
         let Some(status) = self.status else { return Ok(None) };
         let mut lines = Vec::new();
         for line in &self.header {
@@ -95,7 +100,7 @@ impl Resolve {
                 let rule = format!("--header {line}: `Name: value` is needed");
                 return Err(Failure::Invalid(rule));
             };
-            lines.push(json!([name.trim(), value.trim()]));
+            lines.push((name.trim().to_owned(), value.trim().to_owned()));
         }
         let body = match self.body.as_deref() {
             None => Vec::new(),
@@ -105,22 +110,22 @@ impl Resolve {
                 None => text.as_bytes().to_vec(),
             },
         };
-        Ok(Some(json!({
-            "status": status,
-            "headers": lines,
-            "body_base64": STANDARD.encode(body),
-        })))
+        Ok(Some(SuppliedAnswer {
+            status,
+            headers: Some(lines),
+            body: None,
+            body_base64: Some(STANDARD.encode(body)),
+        }))
     }
 }
 
 impl Forget {
     pub(super) async fn run(self) -> Result<(), Failure> {
         check_identity(&self.identity)?;
-        let mut request = json!({ "by": operator_name(self.by)? });
-        set_optional(&mut request, "note", self.note);
-        set_optional(&mut request, "fence", self.fence);
+        let request =
+            ForgetRequest { by: operator_name(self.by)?, note: self.note, fence: self.fence };
         let now = "forgotten: the next request with this key runs";
-        change(&self.admin, &format!("/keys/{}/forget", self.identity), request, now).await
+        change(&self.admin, &format!("/keys/{}/forget", self.identity), &request, now).await
     }
 }
 
@@ -135,13 +140,19 @@ fn read_body(path: &str) -> std::io::Result<Vec<u8>> {
 }
 
 /// Changes one record, and prints what it was and what it is `now`.
-async fn change(admin: &AdminClient, path: &str, request: Value, now: &str) -> Result<(), Failure> {
-    let response = admin.call(Method::POST, path, Some(request)).await?;
-    let [state, reason, since, fence] =
-        ["state", "reason", "since", "fence"].map(|name| text(&response["before"][name]));
-    admin.print(&response, |out| {
-        writeln!(out, "identity     {}", text(&response["identity"]))?;
-        writeln!(out, "by           {}", text(&response["by"]))?;
+async fn change(
+    admin: &AdminClient,
+    path: &str,
+    request: &impl Serialize,
+    now: &str,
+) -> Result<(), Failure> {
+    let response: Received<ChangedRecord> = admin.post(path, request).await?;
+    let ChangedRecord { identity, by, before, .. } = &response.body;
+    let Record { state, reason, since, fence, .. } = before;
+    let (reason, since, fence) = (or_dash(reason), or_dash(since), or_dash(fence));
+    admin.print(&response.json, |out| {
+        writeln!(out, "identity     {identity}")?;
+        writeln!(out, "by           {by}")?;
         writeln!(out, "was          {state} ({reason}) since {since}, fence {fence}")?;
         writeln!(out, "now          {now}")
     })

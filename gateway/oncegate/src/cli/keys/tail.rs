@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use clap::Args;
-use http::Method;
+use oncegate_admin_api::internal::Decisions;
 use oncegate_config::terminal::output;
 use oncegate_server::DecisionLine;
-use serde::Deserialize;
 
 use crate::cli::admin_client::AdminClient;
 use crate::cli::failure::Failure;
@@ -25,19 +24,12 @@ pub(super) struct Tail {
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-#[derive(Deserialize)]
-struct Latest {
-    latest: u64,
-    decisions: Vec<DecisionLine<'static>>,
-}
-
 impl Tail {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let mut out = output();
         let mut path = format!("/decisions?limit={}", self.lines);
         loop {
-            let answer = self.admin.call(Method::GET, &path, None).await?;
-            let found = Latest::deserialize(&answer).map_err(anyhow::Error::from)?;
+            let found: Decisions<DecisionLine<'static>> = self.admin.get(&path).await?;
             self.admin.print_each(&mut out, &found.decisions)?;
             if self.once || !out.has_reader() {
                 return Ok(());

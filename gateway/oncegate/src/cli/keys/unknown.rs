@@ -3,23 +3,28 @@
 use std::io::Write;
 use std::time::Duration;
 
-use http::Method;
-use serde_json::Value;
+use oncegate_admin_api::internal::{Time, UnknownEntry, UnknownGroup, UnknownTotals};
 
-use super::progress::call_new;
-use crate::cli::admin_client::{AdminClient, list, text};
+use super::progress::or_too_old;
+use crate::cli::admin_client::{AdminClient, Received, or_dash};
 use crate::cli::failure::Failure;
 
 pub(super) async fn run(admin: AdminClient) -> Result<(), Failure> {
-    let totals = call_new(&admin, Method::GET, "/unknown", None).await?;
-    admin.print(&totals, |out| print(out, &totals))
+    let totals: Received<UnknownTotals> = admin.get("/unknown").await.map_err(or_too_old)?;
+    admin.print(&totals.json, |out| print(out, &totals.body))
 }
 
-fn print(out: &mut dyn Write, totals: &Value) -> std::io::Result<()> {
-    let row = |group: &Value| {
-        ["count", "operation", "reason", "oldest", "first_expiry"].map(|name| text(&group[name]))
+fn print(out: &mut dyn Write, totals: &UnknownTotals) -> std::io::Result<()> {
+    let row = |UnknownGroup { count, operation, reason, oldest, first_expiry }: &UnknownGroup| {
+        [
+            count.to_string(),
+            or_dash(operation),
+            reason.clone(),
+            or_dash(oldest),
+            or_dash(first_expiry),
+        ]
     };
-    let rows: Vec<[String; 5]> = list(&totals["groups"]).iter().map(row).collect();
+    let rows: Vec<[String; 5]> = totals.groups.iter().map(row).collect();
     if !rows.is_empty() {
         let titles =
             ["count", "operation", "reason", "oldest", "first to expire"].map(String::from);
@@ -29,27 +34,29 @@ fn print(out: &mut dyn Write, totals: &Value) -> std::io::Result<()> {
         }
         writeln!(out)?;
     }
-    let (now, oldest, first) =
-        (&totals["counted_at"], &totals["oldest"], &totals["first_to_expire"]);
-    if !oldest.is_null() {
-        let (since, identity) = (&oldest["since"], text(&oldest["identity"]));
-        writeln!(out, "oldest           {}, {} ago: {identity}", text(since), between(since, now))?;
+    let now = &totals.counted_at;
+    if let Some(UnknownEntry { since, identity, .. }) = &totals.oldest {
+        writeln!(
+            out,
+            "oldest           {}, {} ago: {identity}",
+            or_dash(since),
+            between(since, now)
+        )?;
     }
-    if !first.is_null() {
-        let (at, identity) = (&first["expires_at"], text(&first["identity"]));
-        writeln!(out, "first to expire  {}, in {}: {identity}", text(at), between(now, at))?;
+    if let Some(UnknownEntry { expires_at: at, identity, .. }) = &totals.first_to_expire {
+        writeln!(out, "first to expire  {}, in {}: {identity}", or_dash(at), between(now, at))?;
         writeln!(out, "                 Settle it before then. Afterwards a retry may run again.")?;
     }
-    let rest = match totals["complete"] == true {
+    let rest = match totals.complete {
         true => "",
         false => " so far. The count is incomplete: a gateway is scanning the store for more",
     };
-    writeln!(out, "{} unknown{rest}", totals["total"])
+    writeln!(out, "{} unknown{rest}", totals.total)
 }
 
 /// The time between two timestamps: in seconds, or from an hour on in minutes.
-fn between(earlier: &Value, later: &Value) -> String {
-    let time = |value: &Value| humantime::parse_rfc3339(value.as_str()?).ok();
+fn between(earlier: &Option<Time>, later: &Option<Time>) -> String {
+    let time = |value: &Option<Time>| humantime::parse_rfc3339(&value.as_ref()?.0).ok();
     let span = time(later).zip(time(earlier)).and_then(|(to, from)| to.duration_since(from).ok());
     let seconds = span.unwrap_or_default().as_secs();
     match seconds {

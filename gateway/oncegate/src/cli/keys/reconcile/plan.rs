@@ -5,11 +5,12 @@
 
 use std::collections::{HashMap, HashSet};
 
+use oncegate_admin_api::internal::Progress;
 use oncegate_core::internal::evidence::Doubt;
 use oncegate_server::KeyDigest;
 
 use super::coverage::Coverage;
-use super::records::{Progress, Range, Record};
+use super::records::{Range, Record};
 
 pub(super) struct Evidence<'a> {
     pub(super) unknown: &'a [Record],

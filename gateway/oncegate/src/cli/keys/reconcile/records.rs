@@ -4,23 +4,21 @@ use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::time::{Duration, SystemTime};
 
+use oncegate_admin_api::internal::{
+    ExportRange, KEY_DIGESTS_MAX, LabelledRecord, LabelsFilter, LabelsPage, LabelsRequest,
+    Progress, Time,
+};
 use oncegate_core::internal::evidence::{self, Doubt, End, Evidence, Execution, Rules, SentKey};
 use oncegate_core::internal::request_kind::kind_of;
 use oncegate_core::{Fence, Timestamp, UnknownReason, hex, unhex};
 use oncegate_server::{KeyDigest, key_digest};
-use serde::de::Error as _;
-use serde::{Deserialize, Deserializer};
-use serde_json::{Value, json};
 
 use crate::cli::admin_client::AdminClient;
 use crate::cli::failure::Failure;
 use crate::cli::keys::progress::scan;
 
-const PATH: &str = "/keys/labels";
 /// Stands for an operation that no route has.
 const NO_OPERATION: &str = "-";
-/// With more, the gateway sends all records, and they are filtered here.
-const DIGESTS_SENT_MAX: usize = 100_000;
 
 /// A digest of a [kind of request](kind_of), as labels have it.
 pub(super) type KindDigest = [u8; 8];
@@ -30,7 +28,8 @@ pub(super) fn kind_digest(namespace: &str, kind: &str) -> KindDigest {
     std::array::from_fn(|n| digest[n])
 }
 
-#[derive(Clone, Debug, Deserialize)]
+/// A [`LabelledRecord`] with its times and digests parsed.
+#[derive(Clone, Debug)]
 pub(super) struct Record {
     pub(super) identity: String,
     pub(super) operation: Option<String>,
@@ -40,13 +39,10 @@ pub(super) struct Record {
     pub(super) execution: String,
     pub(super) outcome: Progress,
     pub(super) reason: Option<String>,
-    #[serde(deserialize_with = "time")]
     pub(super) reserved_at: SystemTime,
     /// When it ended, or became unknown.
-    #[serde(deserialize_with = "time")]
     pub(super) since: SystemTime,
     /// `None` without a label.
-    #[serde(deserialize_with = "digest")]
     pub(super) key_digest: Option<KeyDigest>,
     /// Whether the upstream got the key that has this digest.
     pub(super) forwarded: bool,
@@ -55,7 +51,6 @@ pub(super) struct Record {
     /// Method and path, if its route keeps them.
     pub(super) request: Option<String>,
     /// `None` if its route takes one kind of request, or the kind is not known.
-    #[serde(default, deserialize_with = "digest")]
     pub(super) kind_digest: Option<KindDigest>,
 }
 
@@ -64,16 +59,6 @@ impl Record {
         let (method, path) = self.request.as_ref()?.split_once(' ')?;
         Some(kind_of(method, path))
     }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub(super) enum Progress {
-    Running,
-    Unknown,
-    /// With a status of 2xx.
-    Succeeded,
-    Ended,
 }
 
 /// The executions for which the operator says that the file is complete.
@@ -121,14 +106,14 @@ impl Range {
         evidence::free(&absence, execution.fence, &execution, &self.rules).err()
     }
 
-    /// The member `export` of `POST /keys/resolve`.
-    pub(super) fn to_json(&self) -> Value {
+    /// The field `export` of `POST /keys/resolve`.
+    pub(super) fn to_export(&self) -> ExportRange {
         let [since, until] = [self.since, self.until].map(|time| {
             humantime::format_rfc3339_micros(time.max(SystemTime::UNIX_EPOCH)).to_string()
         });
         let after_ms =
             self.given_after.map(|after| u64::try_from(after.as_millis()).unwrap_or(u64::MAX));
-        json!({ "since": since, "until": until, "after_ms": after_ms })
+        ExportRange { since, until, after_ms }
     }
 
     fn has_start_of(&self, record: &Record) -> bool {
@@ -144,21 +129,6 @@ impl Range {
 
 fn timestamp(time: SystemTime) -> Timestamp {
     Timestamp(0).after(time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default())
-}
-
-#[derive(Deserialize)]
-struct Page {
-    namespace: String,
-    #[serde(deserialize_with = "time")]
-    at: SystemTime,
-    after_ms: Option<u64>,
-    /// Missing before 0.4.0.
-    upstream_timeout_ms: Option<u64>,
-    repeats_unknown: bool,
-    /// Missing before 0.5.0.
-    several_kinds: Option<bool>,
-    unlabelled: HashMap<String, u64>,
-    records: Vec<Record>,
 }
 
 /// All records with an unknown outcome.
@@ -181,11 +151,11 @@ impl Unknowns {
         operation: Option<&str>,
     ) -> Result<Self, Failure> {
         let (mut records, mut first) = (HashMap::new(), None);
-        let request = json!({ "state": "unknown", "operation": operation });
-        scan(admin, PATH, request, "reading unknown outcomes", |page| {
-            let page = parse_page(page)?;
+        let request = labels_request(LabelsFilter::Unknown, None, operation);
+        scan(admin, request, "reading unknown outcomes", |mut page| {
+            let listed = take_records(&mut page)?;
             // A scan may list a record twice. The gateway's clock may call it running, unlike the store's.
-            let unknown = page.records.into_iter().filter(|it| it.outcome == Progress::Unknown);
+            let unknown = listed.into_iter().filter(|it| it.outcome == Progress::Unknown);
             records.extend(unknown.map(|record| (record.identity.clone(), record)));
             let rules = Rules {
                 upstream_timeout: page
@@ -198,7 +168,7 @@ impl Unknowns {
             };
             first.get_or_insert((
                 page.namespace,
-                page.at,
+                time(page.at)?,
                 rules,
                 page.upstream_timeout_ms.is_some(),
                 page.several_kinds,
@@ -281,17 +251,18 @@ impl Others {
         keys: &HashSet<KeyDigest>,
         range: Option<&Range>,
     ) -> Result<Self, Failure> {
-        let digests = (range.is_none() && keys.len() <= DIGESTS_SENT_MAX)
+        // With more digests, the gateway sends all records too, and they are filtered here.
+        let digests = (range.is_none() && keys.len() <= KEY_DIGESTS_MAX)
             .then(|| keys.iter().map(|digest| hex(digest)).collect::<Vec<_>>());
-        let operation = range.map(|range| &range.operation);
-        let request = json!({ "state": "all", "key_digests": digests, "operation": operation });
+        let operation = range.map(|range| range.operation.as_str());
+        let request = labels_request(LabelsFilter::All, digests, operation);
         let mut others = Self::default();
-        scan(admin, PATH, request, "comparing with the other records", |page| {
-            let page = parse_page(page)?;
+        scan(admin, request, "comparing with the other records", |mut page| {
+            let listed = take_records(&mut page)?;
             for (operation, count) in page.unlabelled {
                 *others.unlabelled.entry(operation).or_default() += count;
             }
-            page.records.into_iter().for_each(|record| others.add(record, keys, range));
+            listed.into_iter().for_each(|record| others.add(record, keys, range));
             Ok(())
         })
         .await?;
@@ -328,28 +299,50 @@ impl Others {
     }
 }
 
-fn parse_page(page: Value) -> anyhow::Result<Page> {
-    let mut page: Page = serde_json::from_value(page)?;
+fn labels_request(
+    state: LabelsFilter,
+    key_digests: Option<Vec<String>>,
+    operation: Option<&str>,
+) -> LabelsRequest {
+    let operation = operation.map(str::to_owned);
+    LabelsRequest { state, key_digests, operation, began: None, from: None }
+}
+
+fn take_records(page: &mut LabelsPage) -> anyhow::Result<Vec<Record>> {
+    let mut records =
+        page.records.drain(..).map(parse_record).collect::<anyhow::Result<Vec<_>>>()?;
     if page.several_kinds == Some(true) {
         // A record of 0.4.0 has no such digest, but may have its path.
-        for record in page.records.iter_mut().filter(|record| record.kind_digest.is_none()) {
+        for record in records.iter_mut().filter(|record| record.kind_digest.is_none()) {
             record.kind_digest = record.kind().map(|kind| kind_digest(&page.namespace, &kind));
         }
     }
-    Ok(page)
+    Ok(records)
+}
+
+fn parse_record(listed: LabelledRecord) -> anyhow::Result<Record> {
+    Ok(Record {
+        identity: listed.identity,
+        operation: listed.operation,
+        fence: listed.fence,
+        execution: listed.execution,
+        outcome: listed.outcome,
+        reason: listed.reason,
+        reserved_at: time(listed.reserved_at)?,
+        since: time(listed.since)?,
+        key_digest: digest(listed.key_digest),
+        forwarded: listed.forwarded,
+        key: listed.key,
+        request: listed.request,
+        kind_digest: digest(listed.kind_digest),
+    })
 }
 
 /// An unreadable record has no times.
-fn time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SystemTime, D::Error> {
-    match Option::<String>::deserialize(deserializer)? {
-        Some(text) => humantime::parse_rfc3339(&text).map_err(D::Error::custom),
-        None => Ok(SystemTime::UNIX_EPOCH),
-    }
+fn time(time: Option<Time>) -> anyhow::Result<SystemTime> {
+    Ok(time.map_or(Ok(SystemTime::UNIX_EPOCH), |time| humantime::parse_rfc3339(&time.0))?)
 }
 
-fn digest<'de, D: Deserializer<'de>, const N: usize>(
-    deserializer: D,
-) -> Result<Option<[u8; N]>, D::Error> {
-    let text = Option::<String>::deserialize(deserializer)?;
-    Ok(text.and_then(|text| unhex(&text)?.try_into().ok()))
+fn digest<const N: usize>(text: Option<String>) -> Option<[u8; N]> {
+    unhex(&text?)?.try_into().ok()
 }

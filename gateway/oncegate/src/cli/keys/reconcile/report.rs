@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::io::{BufWriter, Write};
 
+use oncegate_admin_api::internal::{Attempt, AttemptResult};
 use oncegate_config::time::format_duration;
 use serde_json::{Value, json};
 
@@ -10,8 +11,7 @@ use super::plan::{Action, Plan, Why};
 use super::records::{Range, Record};
 use crate::cli::keys::arguments::format_time;
 use crate::cli::keys::export::Export;
-use crate::cli::keys::list::print_line;
-use crate::cli::keys::many::{Attempt, Verdict};
+use crate::cli::keys::list::RecordLine;
 
 /// How many records are listed for each reason, without `--all`.
 const RECORDS_SHOWN: usize = 10;
@@ -47,7 +47,7 @@ impl Report<'_> {
     pub(super) fn to_json(&self) -> Value {
         let Sorted { completed, never_happened, left } = self.sorted();
         let shown = |records: &[&Record]| -> Vec<Value> {
-            records.iter().map(|it| record_json(it)).collect()
+            records.iter().map(|it| json!(line_of(it))).collect()
         };
         let left: BTreeMap<_, _> =
             left.iter().map(|((name, _), records)| (name, shown(records))).collect();
@@ -88,10 +88,7 @@ impl Report<'_> {
                 self.print_kinds(out, records)?;
             }
             let shown = if self.lists_all { records.len() } else { RECORDS_SHOWN };
-            records
-                .iter()
-                .take(shown)
-                .try_for_each(|record| print_line(out, &record_json(record)))?;
+            records.iter().take(shown).try_for_each(|record| line_of(record).print(out))?;
             if records.len() > shown {
                 writeln!(out, "  … and {} more; --all lists them", records.len() - shown)?;
             }
@@ -185,15 +182,15 @@ impl Report<'_> {
 
     fn sorted(&self) -> Sorted<'_> {
         let attempts = self.attempts.unwrap_or_default().iter();
-        let verdicts: HashMap<&str, Verdict> =
+        let verdicts: HashMap<&str, AttemptResult> =
             attempts.map(|attempt| (attempt.identity.as_str(), attempt.result)).collect();
         let mut sorted = Sorted::default();
         for (record, action) in &self.plan.decisions {
             let list = match (verdicts.get(record.identity.as_str()), action) {
-                (Some(Verdict::MovedOn | Verdict::NoRecord), _) => {
+                (Some(AttemptResult::MovedOn | AttemptResult::NoRecord), _) => {
                     sorted.left.entry(CHANGED).or_default()
                 }
-                (Some(Verdict::Failed), _) => sorted.left.entry(FAILED).or_default(),
+                (Some(AttemptResult::Failed), _) => sorted.left.entry(FAILED).or_default(),
                 (_, Action::Leave(why)) => sorted.left.entry(explain(*why)).or_default(),
                 (_, Action::Completed) => &mut sorted.completed,
                 (_, Action::NeverHappened) => &mut sorted.never_happened,
@@ -282,15 +279,15 @@ fn explain(why: Why) -> (&'static str, &'static str) {
     }
 }
 
-fn record_json(record: &Record) -> Value {
-    json!({
-        "identity": record.identity,
-        "state": "unknown",
-        "reason": record.reason,
-        "since": format_time(record.since),
-        "fence": record.fence,
-        "operation": record.operation,
-        "request": record.request,
-        "key": record.key,
-    })
+fn line_of(record: &Record) -> RecordLine<'_> {
+    RecordLine {
+        identity: &record.identity,
+        state: "unknown",
+        reason: record.reason.as_deref(),
+        since: Some(format_time(record.since)),
+        fence: record.fence,
+        operation: record.operation.as_deref(),
+        request: record.request.as_deref(),
+        key: record.key.as_deref(),
+    }
 }

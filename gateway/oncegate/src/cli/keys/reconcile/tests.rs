@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashSet};
 use std::time::{Duration, SystemTime};
 
+use oncegate_admin_api::internal::Progress;
 use oncegate_core::internal::evidence::Rules;
 use oncegate_server::key_digest;
 use proptest::prelude::*;
@@ -13,7 +14,7 @@ use super::check::Checks;
 use super::coverage::Coverage;
 use super::plan::{Action, Evidence, Plan};
 use super::reading::Search;
-use super::records::{Others, Progress, Range, Record};
+use super::records::{Others, Range, Record};
 use crate::cli::keys::export::ExportFile;
 
 const NAMESPACE: &str = "test";
