@@ -26,6 +26,7 @@
 //! - A route setting that also applies without `key` is copied in `validate/route.rs`. Add it to
 //!   `UNGUARDED_KEYS` there.
 //! - The compiler asks for a new field of `Guard` in `routes/profile.rs` and in `released/guard.rs`.
+//! - `GET /routes` shows every route setting: see `gateway/server/src/admin/routes.rs`.
 //! - `Upstream` is in `definitions/upstream.rs`. A new field is also needed in `routes/profile.rs` and in
 //!   `released/upstream.rs`.
 //! - A setting that changes identities or fingerprints must be part of `KeyRule`, of `overlap` and
