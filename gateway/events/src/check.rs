@@ -7,7 +7,7 @@ mod tables;
 
 use std::sync::Arc;
 
-use oncegate_policy::internal::load_policy_set;
+use oncegate_policy::loading::load_policy_set;
 use tokio::task::spawn_blocking;
 
 use self::broker::BrokerCheck;

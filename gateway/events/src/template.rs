@@ -9,7 +9,7 @@ use std::fmt;
 
 use http::Method;
 use http::uri::PathAndQuery;
-use oncegate_policy::canonical;
+use oncegate_policy::matching::canonical;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 
 use crate::event::{Event, json_field, last_header};

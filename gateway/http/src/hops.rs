@@ -11,7 +11,7 @@ use std::sync::{Arc, PoisonError};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Version, header};
 use ipnet::IpNet;
-use oncegate_policy::address::any_contains;
+use oncegate_policy::values::any_contains;
 
 pub use crate::deprecated::hops::*;
 use crate::forwarded::{FOR, ForwardedHeaders, HOST, PROTO};

@@ -7,7 +7,8 @@ use axum::body::Body;
 use bytes::Bytes;
 use http::Response;
 use http::request::Parts;
-use oncegate_policy::internal::{PolicySet, Upstream};
+use oncegate_policy::definitions::Upstream;
+use oncegate_policy::routes::PolicySet;
 
 use crate::upstream::{CallError, LeaseEnd, ResponseBody, UpstreamClient, check_settings};
 

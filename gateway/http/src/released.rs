@@ -7,7 +7,7 @@ use axum::body::Body;
 use bytes::Bytes;
 use http::Response;
 use http::request::Parts;
-use oncegate_policy::{PolicySet, Upstream, internal as own};
+use oncegate_policy::{PolicySet, Upstream, definitions, routes};
 
 use crate::upstream::{CallError, LeaseEnd, ResponseBody, UpstreamClient, check_settings};
 
@@ -20,7 +20,7 @@ impl UpstreamClient {
     /// Switches to a new policy. Unchanged upstreams keep their connections. Removed upstreams lose
     /// them when their last request ends.
     pub fn adopt(&self, policy: &PolicySet) {
-        let own = own::PolicySet::from(policy);
+        let own = routes::PolicySet::from(policy);
         let all = policy.upstreams.values().zip(own.upstreams.values());
         let without = all.filter(|(_, own)| !own.forwarded_headers);
         let mut known = self.without_forwarding.lock();
@@ -58,10 +58,10 @@ impl UpstreamClient {
 
     /// Adds `forwarded_headers` from the adopted policies. A request that began before a reload must not
     /// fall back to the default.
-    fn own_upstream(&self, upstream: &Arc<Upstream>) -> Arc<own::Upstream> {
-        let with = |forwarded_headers| own::Upstream {
+    fn own_upstream(&self, upstream: &Arc<Upstream>) -> Arc<definitions::Upstream> {
+        let with = |forwarded_headers| definitions::Upstream {
             forwarded_headers,
-            ..own::Upstream::from(&**upstream)
+            ..definitions::Upstream::from(&**upstream)
         };
         let current = self.current(&upstream.name);
         current.filter(|current| **current == with(current.forwarded_headers)).unwrap_or_else(

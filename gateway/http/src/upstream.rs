@@ -37,9 +37,9 @@ use axum::body::Body;
 use bytes::Bytes;
 use http::Response;
 use http::request::Parts;
-use oncegate_policy::Balance;
-use oncegate_policy::internal::{PolicySet, Upstream};
-use oncegate_policy::settle::Proof;
+use oncegate_core::Proof;
+use oncegate_policy::definitions::{Balance, Upstream};
+use oncegate_policy::routes::PolicySet;
 use parking_lot::{Mutex, RwLock};
 
 use self::connect::ConnectError;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use oncegate_policy::internal::{PolicySet, Route};
-use oncegate_policy::matcher::normalise_host;
-use oncegate_policy::{RouteIndex, RouteMatch, Segment};
+use oncegate_policy::matching::{RouteIndex, RouteMatch, Segment};
+use oncegate_policy::routes::{PolicySet, Route};
+use oncegate_policy::values::normalise_host;
 
 use crate::document::{Document, Operation};
 

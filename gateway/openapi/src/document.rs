@@ -4,7 +4,8 @@ use std::path::Path;
 
 use oncegate_config::files::read_text;
 use oncegate_config::format::SyntaxError;
-use oncegate_policy::{PathPattern, SAFE_METHODS};
+use oncegate_policy::matching::PathPattern;
+use oncegate_policy::values::SAFE_METHODS;
 
 use crate::template;
 use crate::tree::{Cursor, Syntax, Tree};

@@ -1,6 +1,6 @@
 //! Turns the server URL and the path template of an operation into a host and a route's pattern.
 
-use oncegate_policy::{PathPattern, canonical};
+use oncegate_policy::matching::{PathPattern, canonical};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 /// What a client must encode before the gateway reads a path at all.
@@ -29,7 +29,7 @@ pub(crate) fn pattern(template: &str) -> Result<PathPattern, String> {
     let mut names: Vec<String> = Vec::new();
     let mut text = String::new();
     // One more than a pattern may have, so that its parser reports the limit.
-    for segment in path.split('/').skip(1).take(oncegate_policy::matcher::SEGMENTS_MAX + 1) {
+    for segment in path.split('/').skip(1).take(oncegate_policy::matching::SEGMENTS_MAX + 1) {
         if segment.contains(['{', '}', '*']) {
             let name = parameter_name(segment, &names);
             text += &format!("/{{{name}}}");

@@ -31,8 +31,6 @@ pub mod definitions;
 pub mod document;
 #[cfg_attr(doc, doc(hidden))]
 pub mod init;
-#[doc(hidden)]
-pub mod internal;
 #[cfg_attr(doc, doc(hidden))]
 pub mod loading;
 #[cfg_attr(doc, doc(hidden))]

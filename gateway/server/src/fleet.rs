@@ -14,8 +14,8 @@ pub(crate) mod unknown;
 use std::sync::Arc;
 use std::time::Duration;
 
-use oncegate_policy::Problems;
-use oncegate_policy::internal::Settings;
+use oncegate_config::error::Problems;
+use oncegate_policy::process::Settings;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use oncegate_fuzz::damaged_text;
 use oncegate_plugin_host::Refusal;
-use oncegate_policy::{ProblemForm, ProblemSettings};
+use oncegate_policy::process::ProblemSettings;
+use oncegate_policy::responses::ProblemForm;
 use proptest::prelude::*;
 use serde_json::Value;
 

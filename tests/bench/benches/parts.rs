@@ -16,8 +16,8 @@ use oncegate_core::{
     State, Timestamp, transition,
 };
 use oncegate_plugin_host::{Host, Limits, Part, PluginSource, Request, Wasi, digest, resolve};
-use oncegate_policy::internal::load;
-use oncegate_policy::{Environment, Source};
+use oncegate_policy::Environment;
+use oncegate_policy::loading::{Source, load};
 use oncegate_store::record::{decode, encode};
 
 const NOW: Timestamp = Timestamp(1_700_000_000_000_000);

@@ -10,8 +10,10 @@ use oncegate_core::{Key, Operation, unhex};
 use oncegate_fuzz::{damaged, damaged_text, files};
 use oncegate_plugin_host::internal::was_read_leniently;
 use oncegate_plugin_host::{Part, Request, digest, resolve};
-use oncegate_policy::internal::load;
-use oncegate_policy::{Environment, JsonPointer, PathPattern, Source, canonical};
+use oncegate_policy::Environment;
+use oncegate_policy::loading::{Source, load};
+use oncegate_policy::matching::{PathPattern, canonical};
+use oncegate_policy::values::JsonPointer;
 use oncegate_store::record::{StoredRecord, decode, decode_answer, encode, encode_answer};
 use proptest::prelude::*;
 

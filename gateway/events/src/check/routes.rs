@@ -1,7 +1,7 @@
 //! Looks up a job's routes in the gateway's policy.
 
-use oncegate_policy::internal::{Guard, PolicySet};
-use oncegate_policy::{Mode, canonical};
+use oncegate_policy::matching::canonical;
+use oncegate_policy::routes::{Guard, Mode, PolicySet};
 
 use super::findings::Findings;
 use crate::retention::DedupWindow;

@@ -8,7 +8,7 @@ use oncegate_config::layers::Section;
 use oncegate_config::reader::{List, Named};
 use oncegate_config::size::Size;
 use oncegate_config::table::table;
-use oncegate_policy::Edition;
+use oncegate_policy::values::Edition;
 
 use super::database::DatabaseDocument;
 use super::gateway::GatewayDocument;

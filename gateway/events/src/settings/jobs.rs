@@ -7,7 +7,7 @@ use oncegate_config::error::Place;
 use oncegate_config::layers::Layers;
 use oncegate_config::name::check_name;
 use oncegate_config::reader::Report;
-use oncegate_policy::Edition;
+use oncegate_policy::values::Edition;
 use oncegate_postgres::internal::Database;
 
 use super::database::database;

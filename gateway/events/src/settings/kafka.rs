@@ -13,7 +13,7 @@ use oncegate_config::reader::{List, Node, Read, Report};
 use oncegate_config::scalar::{choices, parsed};
 use oncegate_config::secret::Secret;
 use oncegate_config::table::table;
-use oncegate_policy::Edition;
+use oncegate_policy::values::Edition;
 
 use super::kafka_properties::Properties;
 use super::secret_file::secret;

@@ -7,7 +7,7 @@ use axum::body::Body;
 use futures::future::BoxFuture;
 use http::{Request, Response};
 use ipnet::IpNet;
-use oncegate_policy::settings::Listener;
+use oncegate_policy::process::Listener;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 

@@ -3,8 +3,7 @@
 use http::request::Parts;
 use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{HeaderValue, Request, Uri, Version, header};
-use oncegate_policy::internal::Upstream;
-use oncegate_policy::{Endpoint, Protocol};
+use oncegate_policy::definitions::{Endpoint, Protocol, Upstream};
 
 use crate::hops::remove_forwarding;
 use crate::interim::Interim;

@@ -11,8 +11,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use http::{Request, Response, Version, header};
-use oncegate_policy::internal::Upstream;
-use oncegate_policy::{Endpoint as EndpointConfig, Protocol};
+use oncegate_policy::definitions::{Endpoint as EndpointConfig, Protocol, Upstream};
 use parking_lot::{Mutex, MutexGuard};
 use rustls::ClientConfig;
 use tokio::runtime::{Handle, Id};

@@ -7,7 +7,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use oncegate_policy::internal::Upstream;
+use oncegate_policy::definitions::Upstream;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 

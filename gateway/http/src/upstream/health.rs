@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::{HeaderValue, Request, header};
 use http_body_util::BodyExt;
-use oncegate_policy::HealthCheck;
+use oncegate_policy::definitions::HealthCheck;
 use tokio::time::{sleep, timeout};
 
 use super::endpoint::Endpoint;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use http::Request;
 use http::request::Parts;
 use hyper::body::Body as _;
-use oncegate_policy::SAFE_METHODS;
+use oncegate_policy::values::SAFE_METHODS;
 
 use super::address::Address;
 use super::head::came_by_proxy;

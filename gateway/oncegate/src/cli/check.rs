@@ -7,8 +7,9 @@ use std::time::SystemTime;
 use clap::Args;
 use oncegate_config::terminal::output;
 use oncegate_config::time::format_duration;
-use oncegate_policy::internal::{PolicySet, Route, Settings, longest_record_lifetime};
-use oncegate_policy::{Edition, EditionDefault, Editions};
+use oncegate_policy::process::Settings;
+use oncegate_policy::routes::{PolicySet, Route, longest_record_lifetime};
+use oncegate_policy::values::{Edition, EditionDefault, Editions};
 use oncegate_server::internal::{Generation, epoch};
 
 use super::failure::Failure;

@@ -14,8 +14,8 @@ use oncegate_config::terminal::output;
 use oncegate_core::hex;
 use oncegate_plugin_author::captured;
 use oncegate_plugin_host::Resolved;
-use oncegate_policy::Editions;
-use oncegate_policy::internal::{PolicySet, Route};
+use oncegate_policy::routes::{PolicySet, Route};
+use oncegate_policy::values::Editions;
 use oncegate_server::internal::explain::{
     self as server, Explanation, KeyResult, TrackedRequest, masked,
 };

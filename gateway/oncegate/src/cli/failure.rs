@@ -1,6 +1,6 @@
 //! The errors of commands. Each variant has its own exit code.
 
-use oncegate_policy::Problems;
+use oncegate_config::error::Problems;
 
 pub(super) enum Failure {
     /// Invalid input, with one error on each line. Exit code 2.

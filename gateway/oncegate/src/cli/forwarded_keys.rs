@@ -3,8 +3,7 @@
 //! Such a key is equal for all callers, and for a deliberate repeat. An application that reads the header itself
 //! then gives one caller another's answer. Other applications rely on getting the key, so the default stays.
 
-use oncegate_policy::Mode;
-use oncegate_policy::internal::PolicySet;
+use oncegate_policy::routes::{Mode, PolicySet};
 
 use super::promise::has_content_keys;
 

@@ -15,14 +15,14 @@ use anyhow::Context as _;
 use base64::Engine as _;
 use clap::Args;
 use oncegate_config::bounded;
+use oncegate_config::files::FILE_BYTES_MAX;
 use oncegate_config::terminal::{output, print_stderr};
 use oncegate_openapi::internal::key_headers;
-use oncegate_policy::internal::{
-    ReceiptHandler, Setup, first_policy, has_policies, is_embedded_store, needs_caller,
-    parse_key_header,
+use oncegate_policy::init::{
+    Api, Caller, Kind, ReceiptHandler, Setup, Starter, Write, first_policy, has_policies,
+    needs_caller, parse_key_header, parse_sender, parse_upstream,
 };
-use oncegate_policy::load::FILE_BYTES_MAX;
-use oncegate_policy::starter::{Api, Caller, Kind, Starter, Write, parse_sender, parse_upstream};
+use oncegate_policy::process::is_embedded_store;
 
 use self::questions::{API, CALLER, SENDER, UPSTREAM, confirm, recipes};
 use self::user_check::UserOptions;

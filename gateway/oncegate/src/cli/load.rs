@@ -4,8 +4,8 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use oncegate_plugin_author::{user_compile_cache, with_progress};
-use oncegate_policy::internal::{LoadedConfig, Settings};
-use oncegate_policy::{Source, Watcher};
+use oncegate_policy::loading::{LoadedConfig, Source, Watcher};
+use oncegate_policy::process::Settings;
 use oncegate_server::WatchedFiles;
 use oncegate_server::internal::{Generation, plugin_host_or_cache};
 
@@ -36,7 +36,7 @@ pub(super) fn load(path: &Path, overrides: Overrides) -> Result<(LoadedConfig, S
         .chain(given)
         .collect();
     let source = Source { path: path.to_owned(), env };
-    Ok((oncegate_policy::internal::load(&source)?, source))
+    Ok((oncegate_policy::loading::load(&source)?, source))
 }
 
 /// Like [`load`], and watches the files. The watch starts first, so that no change is missed.

@@ -12,8 +12,7 @@ use oncegate_config::terminal::{output, print_stderr};
 use oncegate_openapi::internal::key_headers;
 use oncegate_openapi::internal::{route_of, unmatched_routes};
 use oncegate_openapi::{Document, annotate};
-use oncegate_policy::Mode;
-use oncegate_policy::internal::PolicySet;
+use oncegate_policy::routes::{Mode, PolicySet};
 use oncegate_server::internal::Generation;
 
 use super::failure::Failure;

@@ -1,7 +1,8 @@
 //! The two levels of the promise, as `check` and `explain` print them.
 
-use oncegate_policy::internal::{KeyKind, PolicySet, Route};
-use oncegate_policy::{Exception, Mode, Segment};
+use oncegate_policy::definitions::KeyKind;
+use oncegate_policy::matching::Segment;
+use oncegate_policy::routes::{Exception, Mode, PolicySet, Route};
 
 const AT_MOST_ONCE: &str = "at most once";
 const EXACTLY_ONCE: &str = "exactly once";

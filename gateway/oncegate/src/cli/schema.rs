@@ -14,6 +14,6 @@ Examples:
       # yaml-language-server: $schema=./schema.json    in YAML";
 
 pub(super) fn run() -> Result<(), Failure> {
-    output().write_all(oncegate_policy::schema().as_bytes())?;
+    output().write_all(oncegate_policy::document::schema().as_bytes())?;
     Ok(())
 }

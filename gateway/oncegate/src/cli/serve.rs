@@ -5,8 +5,12 @@ use std::pin::pin;
 use std::time::Duration;
 
 use clap::Args;
-use oncegate_policy::starter::parse_upstream;
-use oncegate_policy::{Edition, Environment, Problem, Problems, Quick, QuickLimits, internal};
+use oncegate_config::error::{Problem, Problems};
+use oncegate_config::layers::Environment;
+use oncegate_policy::init::parse_upstream;
+use oncegate_policy::loading;
+use oncegate_policy::loading::{Quick, QuickLimits};
+use oncegate_policy::values::Edition;
 use oncegate_server::internal::start;
 use oncegate_server::{EarlierKeys, Interrupted, announce, ask_to_stop};
 
@@ -84,8 +88,7 @@ pub(super) async fn run(serve: Serve) -> Result<(), Failure> {
             };
             let limits =
                 QuickLimits { upstream_timeout: serve.upstream_timeout, max_body: serve.max_body };
-            let loaded =
-                internal::quick(&quick, serve.edition, &limits, &Environment::of_process());
+            let loaded = loading::quick(&quick, serve.edition, &limits, &Environment::of_process());
             (loaded.map_err(name_options)?, None)
         }
         (None, None) => {

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use oncegate_core::Meaning;
 use oncegate_policy::Edition;
-use oncegate_policy::internal::{LoadedConfig, Route};
+use oncegate_policy::loading::LoadedConfig;
+use oncegate_policy::routes::Route;
 use serde_json::Value;
 
 use crate::support::{load_valid, policy_with};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use oncegate_policy::ProblemForm;
-use oncegate_policy::internal::Route;
+use oncegate_policy::routes::Route;
 
 use crate::support::{load_valid, policy_with, problems};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use oncegate_policy::internal::LoadedConfig;
+use oncegate_policy::loading::LoadedConfig;
 use oncegate_policy::{Edition, Environment, InFlight, Quick, quick, quick_with_edition};
 
 use crate::support::{load_valid, policy_with};
@@ -83,7 +83,7 @@ fn a_later_edition_keeps_a_policy_valid_with_its_keys_and_warnings() {
         for (before, after) in first.routes.iter().zip(&second.routes) {
             assert_eq!(before.key_rule(), after.key_rule(), "{policy}");
         }
-        let notes = |policy: oncegate_policy::internal::PolicySet| -> Vec<String> {
+        let notes = |policy: oncegate_policy::routes::PolicySet| -> Vec<String> {
             policy.warnings.into_iter().map(|warning| warning.note).collect()
         };
         assert_eq!(notes(first), notes(second), "{policy}");

@@ -9,7 +9,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use oncegate_policy::internal::{LoadedConfig, load};
+use oncegate_policy::loading::{LoadedConfig, load};
 use oncegate_policy::{Environment, Problems, Source};
 
 fn policies(name: &str) -> PathBuf {

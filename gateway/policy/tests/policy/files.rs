@@ -3,7 +3,8 @@
 use std::fs;
 use std::path::PathBuf;
 
-use oncegate_policy::internal::{Component, LoadedConfig};
+use oncegate_policy::definitions::Component;
+use oncegate_policy::loading::LoadedConfig;
 use oncegate_policy::{Environment, Problems, Source, load};
 
 use crate::support::{BASE, ROUTE, load_directory, load_valid, policy_with, problems, relative};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use oncegate_policy::InFlight;
-use oncegate_policy::internal::{Overlap, PolicySet};
+use oncegate_policy::routes::{Overlap, PolicySet};
 
 use crate::support::{load_valid, policy_with, problems};
 

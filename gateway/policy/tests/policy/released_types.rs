@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use oncegate_policy::{
     Component, Environment, FingerprintMode, OldRuleUse, PathRefusal, ScopeSource, Source,
-    StoreUrl, internal, load, reads_webhook_ids, store_section,
+    StoreUrl, definitions, load, loading, process, reads_webhook_ids, routes, store_section,
 };
 use tempfile::TempDir;
 
@@ -54,8 +54,8 @@ fn a_released_configuration_keeps_the_settings_that_it_has_no_field_for() {
         "only_consecutive = true\nkeep_undelivered = '10m'\nscope_fallback = 'X-Other'",
     ] {
         let (source, _directory) = written(lines);
-        let own = internal::load(&source).expect("valid");
-        let converted = internal::LoadedConfig::from(&load(&source).expect("valid"));
+        let own = loading::load(&source).expect("valid");
+        let converted = loading::LoadedConfig::from(&load(&source).expect("valid"));
         assert_eq!(converted.settings, own.settings);
         assert_eq!(converted.policy.routes, own.policy.routes);
         assert_eq!(converted.policy.upstreams, own.policy.upstreams);
@@ -74,7 +74,7 @@ fn what_a_program_changes_in_a_released_configuration_reaches_the_gateway() {
     let route = Arc::get_mut(&mut loaded.policy.routes[0]).expect("not shared");
     route.guard.as_mut().expect("a guard").lease = Duration::from_secs(7);
 
-    let own = internal::LoadedConfig::from(&loaded);
+    let own = loading::LoadedConfig::from(&loaded);
     assert_eq!(own.settings.store.address.place(), "redis://cache:6379");
     let guard = own.policy.routes[0].guard.as_ref().expect("a guard");
     assert_eq!((guard.lease.as_secs(), guard.receipts), (7, true));
@@ -105,8 +105,8 @@ fn a_released_policy_finds_and_describes_its_routes() {
 #[test]
 fn the_released_loaders_refuse_a_postgres_store() {
     let (source, _directory) = written("[store]\nurl = 'postgres://app@127.0.0.1/shop'");
-    let store = internal::load(&source).expect("valid").settings.store;
-    assert!(matches!(store.address, internal::StoreAddress::Postgres(_)));
+    let store = loading::load(&source).expect("valid").settings.store;
+    assert!(matches!(store.address, process::StoreAddress::Postgres(_)));
     let whole = load(&source).expect_err("refused");
     assert!(whole.watched().contains(&source.path));
     for problems in [whole, store_section(Some(&source.path), &source.env).expect_err("refused")] {
@@ -152,11 +152,11 @@ fn cookies_downloads_and_principals_keep_their_released_form() {
 #[test]
 fn a_principal_in_json_keeps_its_stored_texts_and_has_no_released_form() {
     let (source, _directory) = written(&DEFINITIONS.replace("X-User", "json:/id"));
-    let policy = internal::load(&source).expect("valid").policy;
+    let policy = loading::load(&source).expect("valid").policy;
     let method = &policy.auths["service"].proof;
     assert_eq!(method.principal(), "field /id of u/who");
-    let internal::AuthMethod::Forward(forward) = method else { panic!("{method:?}") };
-    assert_eq!(internal::ProfileText::profile_text(&forward.principal), r#""""#);
+    let definitions::AuthMethod::Forward(forward) = method else { panic!("{method:?}") };
+    assert_eq!(routes::ProfileText::profile_text(&forward.principal), r#""""#);
     let problems = load(&source).expect_err("refused").to_string();
     assert!(problems.contains("auth.service.forward.principal: is a JSON field"), "{problems}");
 }

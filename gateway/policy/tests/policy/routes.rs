@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use oncegate_policy::internal::{BodyComparison, ScopeSource};
+use oncegate_policy::routes::{BodyComparison, ScopeSource};
 use oncegate_policy::{
     InFlight, Meaning, MissingKey, Mode, OnPluginError, OnStoreError, OnUnknown,
 };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use oncegate_policy::internal::StoreAddress;
+use oncegate_policy::process::StoreAddress;
 
 use crate::support::{BASE, ROUTE, load_valid, policy_with, problems};
 

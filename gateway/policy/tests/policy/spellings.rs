@@ -1,6 +1,6 @@
 //! No spelling of a path gets past a guard, and harmless spellings are forwarded as they are.
 
-use oncegate_policy::internal::PolicySet;
+use oncegate_policy::routes::PolicySet;
 use oncegate_policy::{PathError, PathRefusal};
 use proptest::collection::vec;
 use proptest::prelude::*;

@@ -1,6 +1,7 @@
 //! The policies that `oncegate init` writes, and the settings that they need.
 
-use oncegate_policy::internal::{LoadedConfig, RECIPES, Setup, first_policy, needs_caller};
+use oncegate_policy::init::{RECIPES, Setup, first_policy, needs_caller};
+use oncegate_policy::loading::LoadedConfig;
 use oncegate_policy::starter::{Api, Caller, Starter, Write, parse_upstream};
 use oncegate_policy::{Edition, Environment, PathPattern, Source};
 use proptest::prelude::*;

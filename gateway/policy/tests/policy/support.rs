@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use oncegate_policy::internal::{LoadedConfig, load};
+use oncegate_policy::loading::{LoadedConfig, load};
 use oncegate_policy::{Problems, Source};
 
 /// Writes the files to a temporary directory, and loads it.

@@ -11,7 +11,7 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use http::uri::Authority;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, header};
-use oncegate_policy::Secret;
+use oncegate_config::secret::Secret;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 

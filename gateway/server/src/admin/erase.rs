@@ -19,7 +19,7 @@ use oncegate_core::{
     Fence, Identity, Record, State as RecordState, TombstoneReason, UnknownReason,
 };
 use oncegate_http::Peer;
-use oncegate_policy::internal::PolicySet;
+use oncegate_policy::routes::PolicySet;
 use oncegate_store::{Certainty, Error, ScanFilter};
 use serde_json::{Value, json};
 

@@ -18,8 +18,8 @@ use oncegate_core::{
     TombstoneReason, UnknownReason, unhex,
 };
 use oncegate_http::Peer;
-use oncegate_policy::ReplayDrop;
-use oncegate_policy::internal::PolicySet;
+use oncegate_policy::routes::PolicySet;
+use oncegate_policy::values::ReplayDrop;
 use oncegate_store::{Listing, ScanFilter};
 use percent_encoding::percent_decode_str;
 

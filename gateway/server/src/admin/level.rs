@@ -5,8 +5,7 @@ use std::time::SystemTime;
 
 use oncegate_admin_api::internal::{Level, RouteWarning};
 use oncegate_plugin_host::internal::cut_reads;
-use oncegate_policy::Mode;
-use oncegate_policy::internal::Route;
+use oncegate_policy::routes::{Mode, Route};
 
 use crate::exchange::gateway::Gateway;
 use crate::rules::generation::Generation;

@@ -17,7 +17,7 @@ use oncegate_admin_api::internal::{
     RecordingRequest,
 };
 use oncegate_http::Peer;
-use oncegate_policy::Recordable;
+use oncegate_policy::process::Recordable;
 use tokio::time::Instant;
 
 use super::rejection::{Rejection, read};

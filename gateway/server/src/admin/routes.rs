@@ -11,10 +11,13 @@ use axum::extract::{RawQuery, State};
 use oncegate_admin_api::internal as api;
 use oncegate_config::reader::Measured;
 use oncegate_config::size::Size;
-use oncegate_policy::internal::{Guard, Overlap, Route};
-use oncegate_policy::{
-    AmbiguousPaths, ClientStreams, InFlight, Meaning, MissingKey, OnDisconnect, OnPluginError,
-    OnStoreError, OnUnknown, Probe, ProbeAnswer, ProblemForm, SettleTable, StreamedAnswers,
+use oncegate_core::{Meaning, OnUnknown};
+use oncegate_policy::matching::AmbiguousPaths;
+use oncegate_policy::responses::{
+    ClientStreams, OnDisconnect, ProblemForm, SettleTable, StreamedAnswers,
+};
+use oncegate_policy::routes::{
+    Guard, InFlight, MissingKey, OnPluginError, OnStoreError, Overlap, Probe, ProbeAnswer, Route,
 };
 
 use super::level;

@@ -5,7 +5,7 @@ mod tenants;
 use std::time::Duration;
 
 use oncegate_core::{Identity, Record};
-use oncegate_policy::internal::Route;
+use oncegate_policy::routes::Route;
 use oncegate_store::{Listing, ScanFilter};
 
 use super::rejection::{Rejection, failed};

@@ -8,7 +8,7 @@ use axum::extract::{Extension, State};
 use http::HeaderMap;
 use oncegate_admin_api::internal as api;
 use oncegate_http::Peer;
-use oncegate_policy::internal::{Route, ignored_variables};
+use oncegate_policy::routes::{Route, ignored_variables};
 use serde_json::json;
 use tokio::sync::oneshot;
 

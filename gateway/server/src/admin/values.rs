@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use oncegate_admin_api::internal::Time;
 use oncegate_core::Timestamp;
-use oncegate_policy::Mode;
+use oncegate_policy::routes::Mode;
 
 use crate::base::clock::format_timestamp;
 use crate::rules::epoch::format_time;

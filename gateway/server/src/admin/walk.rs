@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use oncegate_core::{Identity, Record, State};
-use oncegate_policy::internal::{Overlap, PolicySet};
+use oncegate_policy::routes::{Overlap, PolicySet};
 use oncegate_store::{Error, Listing, ScanFilter};
 
 use super::rejection::{Rejection, failed, list_failed};

@@ -17,7 +17,7 @@ use std::io::{self, ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 
 use oncegate_config::bounded;
-use oncegate_policy::internal::{StoreAddress, StoreSettings, is_embedded_store};
+use oncegate_policy::process::{StoreAddress, StoreSettings, is_embedded_store};
 use oncegate_store::internal::TableCreation;
 use tokio::runtime::Handle;
 

@@ -1,7 +1,7 @@
 //! Opens a store in PostgreSQL.
 
 use anyhow::{Context as _, bail};
-use oncegate_policy::internal::{PostgresAddress, StoreSettings, postgres_database};
+use oncegate_policy::process::{PostgresAddress, StoreSettings, postgres_database};
 use oncegate_store::internal::{PostgresConfig, PostgresStore, TableCreation};
 use oncegate_store::{Clock, Store as _};
 

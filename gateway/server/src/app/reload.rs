@@ -14,8 +14,9 @@ use std::time::{Duration, SystemTime};
 
 use oncegate_core::internal::backoff::Backoff;
 use oncegate_plugin_host::Host;
-use oncegate_policy::internal::{LoadedConfig, Route, Settings};
-use oncegate_policy::{Source, Watcher};
+use oncegate_policy::loading::{LoadedConfig, Source, Watcher};
+use oncegate_policy::process::Settings;
+use oncegate_policy::routes::Route;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
@@ -195,7 +196,7 @@ impl Reloader {
         let source = self.watched.source.clone();
         // Reading files blocks; traffic must not wait for a slow disk.
         let loaded =
-            tokio::task::spawn_blocking(move || oncegate_policy::internal::load(&source)).await;
+            tokio::task::spawn_blocking(move || oncegate_policy::loading::load(&source)).await;
         let mut loaded = match loaded {
             Ok(Ok(loaded)) => loaded,
             Ok(Err(problems)) => {

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::SystemTime;
 
-use oncegate_policy::internal::Settings;
+use oncegate_policy::process::Settings;
 
 use super::last_store::find_existing_store;
 use crate::fleet::history;

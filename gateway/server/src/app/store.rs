@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use oncegate_config::bounded::{self, DOCUMENT_BYTES_MAX};
-use oncegate_config::secret::read_secret_file;
-use oncegate_policy::internal::{StoreAddress, StoreSettings, is_embedded_store};
-use oncegate_policy::{Sealing, Secret};
+use oncegate_config::secret::{Secret, read_secret_file};
+use oncegate_policy::process::{Sealing, StoreAddress, StoreSettings, is_embedded_store};
 use oncegate_store::internal::TableCreation;
 use oncegate_store::{
     EmbeddedOptions, EmbeddedStore, Health, Keyring, KeyringError, RawStore, RedisConfig,

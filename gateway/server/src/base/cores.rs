@@ -14,8 +14,7 @@ use std::{io, thread};
 
 use oncegate_config::reader::Measured;
 use oncegate_config::size::Size;
-use oncegate_policy::ControlGroup;
-use oncegate_policy::internal::Settings;
+use oncegate_policy::process::{ControlGroup, Settings};
 use tokio::runtime::{Builder, Handle};
 
 /// With less memory, `overload.fit_memory` is needed to bound the answers of running operations.

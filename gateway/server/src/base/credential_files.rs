@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use oncegate_policy::Secret;
+use oncegate_config::secret::Secret;
 use parking_lot::Mutex;
 
 const READ_EVERY: Duration = Duration::from_secs(1);

@@ -4,7 +4,7 @@
 //! needs no new format. At least 56 random bits remain to tell the owners of one key apart.
 
 use oncegate_core::{Identity, Operation, OwnerToken};
-use oncegate_policy::internal::PolicySet;
+use oncegate_policy::routes::PolicySet;
 use sha2::{Digest, Sha256};
 
 /// The length of the token's prefix, a digest of the operation.

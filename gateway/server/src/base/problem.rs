@@ -17,8 +17,8 @@ use oncegate_core::UnknownReason;
 use oncegate_http::listener::{ConnectionMetrics, HeadLimit, LastAnswer, Refusal, RefusalHandler};
 use oncegate_http::upstream::Unreachable;
 use oncegate_plugin_host::{DeriveError, GatewayRefusal, Refusal as PluginRefusal};
-use oncegate_policy::ProblemSettings;
-use oncegate_policy::internal::Route;
+use oncegate_policy::process::ProblemSettings;
+use oncegate_policy::routes::Route;
 
 use self::form::ProblemFields;
 pub(crate) use self::retry::Retry;
@@ -315,7 +315,7 @@ impl From<PluginRefusal> for Problem {
 
 #[cfg(test)]
 mod tests {
-    use oncegate_policy::ProblemForm;
+    use oncegate_policy::responses::ProblemForm;
 
     use super::*;
 

@@ -9,8 +9,8 @@ use std::time::Duration;
 use http::HeaderMap;
 use oncegate_core::UnknownReason;
 use oncegate_http::upstream::Unreachable;
-use oncegate_policy::internal::{Guard, Route, ScopeSource, Settings};
-use oncegate_policy::{MissingKey, OnPluginError, OnStoreError};
+use oncegate_policy::process::Settings;
+use oncegate_policy::routes::{Guard, MissingKey, OnPluginError, OnStoreError, Route, ScopeSource};
 
 use super::problem::Problem;
 

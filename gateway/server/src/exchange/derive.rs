@@ -1,6 +1,6 @@
 //! Step 3: find the request's key, scope and fingerprint.
 
-use oncegate_policy::internal::ScopeSource;
+use oncegate_policy::routes::ScopeSource;
 
 use super::execution::stage::{Buffered, Exit, Keyed};
 use super::keys::identity::NoKey;

@@ -10,7 +10,7 @@ use oncegate_core::{Fingerprint, Identity, Key};
 use oncegate_plugin_host::{
     self as plugin_host, Decision, DeriveError, KeySource, Part, Resolved, Tracking,
 };
-use oncegate_policy::internal::{BodyComparison, Guard, Route, ScopeSource};
+use oncegate_policy::routes::{BodyComparison, Guard, Route, ScopeSource};
 
 use super::body::view_of;
 use super::keys::identity::{

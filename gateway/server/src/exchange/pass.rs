@@ -12,8 +12,7 @@ use http::{HeaderValue, Method, Response, header};
 use hyper::body::Body as _;
 use oncegate_http::internal::send_stream;
 use oncegate_http::upstream::{CallError, LeaseRanOut, LossCause, ResponseBody};
-use oncegate_policy::Protocol as HttpVersion;
-use oncegate_policy::internal::Upstream;
+use oncegate_policy::definitions::{Protocol as HttpVersion, Upstream};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 

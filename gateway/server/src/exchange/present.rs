@@ -5,8 +5,8 @@
 pub(super) mod cors;
 
 use http::{HeaderMap, HeaderName, HeaderValue, header};
-use oncegate_policy::ProblemForm;
-use oncegate_policy::internal::Route;
+use oncegate_policy::responses::ProblemForm;
+use oncegate_policy::routes::Route;
 
 use super::gateway::Gateway;
 use super::request::protocol::{self, Rpc};

@@ -17,8 +17,7 @@ pub(super) mod table;
 use std::sync::Arc;
 
 use oncegate_core::{Fence, Identity};
-use oncegate_policy::Probe;
-use oncegate_policy::internal::Overlap;
+use oncegate_policy::routes::{Overlap, Probe};
 use tokio::time::Instant;
 
 use self::once::{Asker, ProbeResult, RecordStatus, Subject, probe_once, record_status};

@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use http::response::Parts;
-use oncegate_core::{Answer, Ending, TombstoneReason, UnknownReason};
-use oncegate_policy::Meaning;
+use oncegate_core::{Answer, Ending, Meaning, TombstoneReason, UnknownReason};
 
 use super::answer::settle::{self, Disposition, UpstreamAnswer};
 use super::answer::stored_answer::to_stored;

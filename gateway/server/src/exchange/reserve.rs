@@ -19,8 +19,8 @@ use std::time::Duration;
 
 use http::header;
 use oncegate_core::{Answer, Identity, OnUnknown, ReserveVerdict, TombstoneReason};
-use oncegate_policy::internal::listed_status;
-use oncegate_policy::{InFlight, OnStoreError};
+use oncegate_policy::responses::listed_status;
+use oncegate_policy::routes::{InFlight, OnStoreError};
 use tokio::time::Instant;
 
 pub(super) use self::attempt::{ReserveError, ReserveOutcome, reserve_all};

@@ -10,9 +10,8 @@ use std::sync::Arc;
 use axum::body::Body;
 use http::{Request, header};
 use oncegate_http::{Interim, Peer, hops};
-use oncegate_policy::internal::{PolicySet, guarded_for_other_method};
-use oncegate_policy::policy::SAFE_METHODS;
-use oncegate_policy::{Mode, OTHER_SAFE_METHODS};
+use oncegate_policy::routes::{Mode, PolicySet, guarded_for_other_method};
+use oncegate_policy::values::{OTHER_SAFE_METHODS, SAFE_METHODS};
 
 use super::execution::stage::{Routed, Unguarded};
 use super::gateway::Gateway;

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use http::{Response, header};
 use oncegate_core::{Answer, OnUnknown, ReserveVerdict};
 use oncegate_http::upstream::CallError;
-use oncegate_policy::OnDisconnect;
+use oncegate_policy::responses::OnDisconnect;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
 

@@ -31,10 +31,11 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use http::Request;
 use http_body_util::BodyExt;
+use oncegate_config::layers::Environment;
 use oncegate_core::{Event, Fingerprint, Identity, Key, Reserve, ReserveVerdict, Timestamp};
 use oncegate_http::upstream::UpstreamClient;
 use oncegate_plugin_host::{self as plugin_host, Host, Limits};
-use oncegate_policy::{Environment, Source};
+use oncegate_policy::loading::Source;
 use oncegate_store::internal::{event_methods, forward};
 use oncegate_store::{
     Ask, Certainty, Clock, Error, ErrorKind, Health, MemoryStore, Store, StoreFuture, apply,
@@ -525,7 +526,7 @@ struct Node {
 /// What all seeds share.
 struct Fixture {
     generation: Arc<Generation>,
-    settings: oncegate_policy::internal::Settings,
+    settings: oncegate_policy::process::Settings,
     /// How many retries have joined a stream, and read it to its end.
     joined: AtomicUsize,
     /// How many keys ran after a probe had freed them.
@@ -541,7 +542,7 @@ impl Fixture {
         let path = dir.path().join("policy.toml");
         std::fs::write(&path, ROUTES).expect("written");
         let source = Source { path, env: Environment::default() };
-        let loaded = oncegate_policy::internal::load(&source).expect("a policy");
+        let loaded = oncegate_policy::loading::load(&source).expect("a policy");
         let settings = loaded.settings.clone();
         let host = Host::new(Limits::default()).expect("an engine");
         let generation = runtime.block_on(Generation::build(1, &host, loaded));

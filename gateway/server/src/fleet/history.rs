@@ -20,7 +20,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use arc_swap::ArcSwap;
-use oncegate_policy::{Problem, Problems};
+use oncegate_config::error::{Problem, Problems};
 use oncegate_store::{BACKUP_MEMO, Error, ScanFilter};
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;

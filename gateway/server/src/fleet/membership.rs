@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
-use oncegate_policy::internal::Settings;
+use oncegate_policy::process::Settings;
 use oncegate_store::Error;
 use oncegate_store::internal::metadata_names::MEMBER_LIST;
 use tokio::sync::{Mutex, Notify};

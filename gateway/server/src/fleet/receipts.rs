@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use oncegate_core::{Fence, Operation, Timestamp};
-use oncegate_policy::internal::{PolicySet, Route};
+use oncegate_policy::routes::{PolicySet, Route};
 use oncegate_store::Error;
 use oncegate_store::internal::metadata_names::RECEIPTS;
 use parking_lot::{Mutex, MutexGuard};

@@ -10,7 +10,7 @@ use http::{HeaderValue, Method};
 use oncegate_core::internal::evidence::SentKey;
 use oncegate_core::internal::request_kind::kind_of;
 use oncegate_core::{Answer, Framer, Identity, Key, Record, State};
-use oncegate_policy::{RouteMatch, Segment};
+use oncegate_policy::matching::{RouteMatch, Segment};
 use oncegate_store::Error;
 use percent_encoding::{CONTROLS, utf8_percent_encode};
 use sha2::{Digest, Sha256};

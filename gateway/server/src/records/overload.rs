@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use oncegate_policy::settings;
+use oncegate_policy::process;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
@@ -67,7 +67,7 @@ pub(crate) struct Overload {
 }
 
 impl Overload {
-    pub(crate) fn new(settings: &settings::Overload) -> Self {
+    pub(crate) fn new(settings: &process::Overload) -> Self {
         let answers = Budget::new(settings.answer_memory);
         let share = settings.answer_memory / 8;
         let readers = || Readers::new(settings.memory.map(|_| Arc::clone(&answers)), share);
@@ -270,8 +270,8 @@ pub(crate) mod tests {
         Overload::new(&limits(max_running, max_waiting, body_memory))
     }
 
-    fn limits(max_running: usize, max_waiting: usize, body_memory: usize) -> settings::Overload {
-        settings::Overload {
+    fn limits(max_running: usize, max_waiting: usize, body_memory: usize) -> process::Overload {
+        process::Overload {
             max_running,
             max_waiting,
             max_wait: Duration::from_secs(1),
@@ -379,7 +379,7 @@ pub(crate) mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_few_operations_and_small_replays_overtake_answers_that_are_parsed() {
-        let overload = Overload::new(&settings::Overload { memory: Some(101), ..limits(99, 1, 1) });
+        let overload = Overload::new(&process::Overload { memory: Some(101), ..limits(99, 1, 1) });
         let _first = overload.room_for(45).await.expect("room");
         let mut second = Box::pin(overload.room_for(10));
         assert!(futures::poll!(&mut second).is_pending());

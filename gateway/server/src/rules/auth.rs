@@ -23,8 +23,7 @@ use http::HeaderValue;
 use http::request::Parts;
 use oncegate_http::Peer;
 use oncegate_http::upstream::UpstreamClient;
-use oncegate_policy::auth::CertificateName;
-use oncegate_policy::internal::{self as policy, AuthMethod};
+use oncegate_policy::definitions::{self, AuthMethod, CertificateName};
 use serde_json::Value;
 
 use self::tenant::IgnoredClaim;
@@ -39,8 +38,8 @@ pub(crate) struct Authenticated {
 }
 
 pub(crate) struct Authenticator {
-    rule: policy::Authenticator,
-    check: Check,
+    rule: definitions::Authenticator,
+    check: Verifier,
     ignored_claim: IgnoredClaim,
 }
 
@@ -48,12 +47,12 @@ enum Check {
     Jwt(jwt::Tokens),
     ApiKey(api_keys::ApiKeys),
     ClientCertificate,
-    Forward(policy::ForwardAuth),
+    Forward(definitions::ForwardAuth),
 }
 
 impl Authenticator {
     /// Reads its files. The error completes a sentence that begins with the authenticator's name.
-    pub(crate) async fn load(rule: &policy::Authenticator) -> Result<Self, String> {
+    pub(crate) async fn load(rule: &definitions::Authenticator) -> Result<Self, String> {
         let check = match &rule.proof {
             AuthMethod::Jwt(jwt) => Check::Jwt(jwt::Tokens::load(jwt).await?),
             AuthMethod::ApiKey(keys) => Check::ApiKey(api_keys::ApiKeys::load(keys).await?),

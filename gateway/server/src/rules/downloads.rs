@@ -10,8 +10,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
-use oncegate_policy::internal::{Component, LoadedConfig, PluginSpec, Settings};
-use oncegate_policy::{Problem, Problems};
+use oncegate_config::error::{Problem, Problems};
+use oncegate_policy::definitions::{Component, PluginSpec};
+use oncegate_policy::loading::LoadedConfig;
+use oncegate_policy::process::Settings;
 use oncegate_registry::{Address, Cache, Download, Downloader, Options, user_cache_directory};
 
 /// How many components are downloaded at a time.

@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use oncegate_core::hex;
-use oncegate_policy::internal::{
+use oncegate_policy::routes::{
     FingerprintRule, Guard, KeyRule, OldKeys, Overlap, Route, ScopeSource,
 };
 use serde::{Deserialize, Serialize};

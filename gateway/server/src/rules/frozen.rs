@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use oncegate_built_in::Frozen;
 use oncegate_plugin_host::{Host, LoadError, Plugin, PluginSource, Wasi};
-use oncegate_policy::internal::{Component, PluginSpec};
+use oncegate_policy::definitions::{Component, PluginSpec};
 use serde_json::{Map, Value};
 
 /// The earlier versions of one plugin. `None` if the plugin decides as it did in that release, or

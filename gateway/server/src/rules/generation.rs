@@ -8,13 +8,13 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use oncegate_config::bounded::COMPONENT_BYTES_MAX;
+use oncegate_config::error::{Problem, Problems};
 use oncegate_http::internal::check;
 use oncegate_plugin_host::{Host, LoadError, Plugin, PluginSource, Wasi};
-use oncegate_policy::internal::{
-    Component, Coverage, Guard, LoadedConfig, PluginSpec, PolicySet, Route,
-};
-use oncegate_policy::settings::{FormerFingerprintSecret, Secrets};
-use oncegate_policy::{Problem, Problems, Recording};
+use oncegate_policy::definitions::{Component, PluginSpec};
+use oncegate_policy::loading::LoadedConfig;
+use oncegate_policy::process::{FormerFingerprintSecret, Recording, Secrets};
+use oncegate_policy::routes::{Coverage, Guard, PolicySet, Route};
 
 use super::auth::Authenticator;
 use super::auth::webhook::Verifier;

@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use oncegate_policy::internal::{GuardedWrites, Handling, Route};
-use oncegate_policy::{Mode, SAFE_METHODS};
+use oncegate_policy::routes::{GuardedWrites, Handling, Mode, Route};
+use oncegate_policy::values::SAFE_METHODS;
 
 use super::generation::Generation;
 

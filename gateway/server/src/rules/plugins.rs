@@ -1,8 +1,7 @@
 //! The plugin host with the limits of the settings.
 
 use oncegate_plugin_host::{CompileCache, Host, Limits, LoadError};
-use oncegate_policy::PluginCache;
-use oncegate_policy::internal::Settings;
+use oncegate_policy::process::{PluginCache, Settings};
 
 /// One host for the whole process: compiled plugins are shared by every generation.
 pub(crate) fn host(settings: &Settings) -> Result<Host, LoadError> {

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use http::uri::Authority;
 use oncegate_plugin_host::{Decision, FailedCall, Health, Request};
-use oncegate_policy::internal::{Guard, MatchedRoute, ScopeSource};
+use oncegate_policy::routes::{Guard, MatchedRoute, ScopeSource};
 use tokio::time::Instant;
 
 use super::generation::Generation;

@@ -7,7 +7,7 @@ use std::io::{self, BufWriter, Write};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::{iter, thread};
 
-use oncegate_policy::AccessLogFormat;
+use oncegate_policy::process::AccessLogFormat;
 use prometheus_client::metrics::counter::Counter;
 use tokio::sync::oneshot;
 

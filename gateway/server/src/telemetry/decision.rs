@@ -12,7 +12,7 @@ use std::time::{Duration, SystemTime};
 use http::Method;
 use oncegate_admin_api::internal::{TRACE_ID_PATTERN, Time};
 use oncegate_core::Identity;
-use oncegate_policy::internal::Route;
+use oncegate_policy::routes::Route;
 use parking_lot::Mutex;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

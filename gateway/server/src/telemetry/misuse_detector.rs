@@ -15,7 +15,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use http::Method;
 use oncegate_core::Identity;
-use oncegate_policy::internal::Route;
+use oncegate_policy::routes::Route;
 use parking_lot::Mutex;
 
 use self::executions::RecentExecutions;

@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use oncegate_policy::Mode;
-use oncegate_policy::internal::{AuthMethod, Guard, PolicySet, Route};
+use oncegate_policy::definitions::AuthMethod;
+use oncegate_policy::routes::{Guard, Mode, PolicySet, Route};
 use parking_lot::Mutex;
 
 use super::decision::Decision;

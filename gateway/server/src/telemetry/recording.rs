@@ -16,7 +16,7 @@ use bytes::Bytes;
 use http::response::Parts;
 use oncegate_core::Key;
 use oncegate_plugin_host::{Answer, Request};
-use oncegate_policy::internal::Route;
+use oncegate_policy::routes::Route;
 use tokio::sync::mpsc;
 
 pub(crate) use self::line::LineWriter;

@@ -6,11 +6,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
 use oncegate_config::terminal::print_stderr;
-use oncegate_policy::Mode;
-use oncegate_policy::internal::{
-    AuthMethod, FirstPolicy, Guard, PolicySet, Route, TestRequest, needs_caller,
-};
-use oncegate_policy::starter::Starter;
+use oncegate_policy::definitions::{AuthMethod, TestRequest};
+use oncegate_policy::init::{FirstPolicy, Starter, needs_caller};
+use oncegate_policy::routes::{Guard, Mode, PolicySet, Route};
 
 use crate::cli::promise;
 

@@ -4,7 +4,7 @@
 use std::io::{self, BufRead as _, Read as _, Write as _};
 
 use oncegate_config::terminal::print_stderr;
-use oncegate_policy::internal::RECIPES;
+use oncegate_policy::init::RECIPES;
 
 use crate::cli::failure::Failure;
 

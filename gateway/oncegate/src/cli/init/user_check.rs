@@ -1,9 +1,9 @@
 //! The options of `oncegate init` for an API with signed-in users.
 
 use clap::Args;
-use oncegate_policy::JsonPointer;
-use oncegate_policy::internal::{Issuer, TenantField, UserCheck, Userinfo, is_jwt};
-use oncegate_policy::starter::Caller;
+use oncegate_policy::definitions::TenantField;
+use oncegate_policy::init::{Caller, Issuer, UserCheck, Userinfo, is_jwt};
+use oncegate_policy::values::JsonPointer;
 
 use super::questions::{AUDIENCE, ISSUER};
 use crate::cli::failure::Failure;

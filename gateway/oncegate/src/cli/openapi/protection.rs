@@ -9,8 +9,9 @@ use http::{HeaderName, HeaderValue};
 use oncegate_config::time::format_duration;
 use oncegate_openapi::{Header, Protection, Refusal, RequestHeader};
 use oncegate_plugin_host::Plugin;
-use oncegate_policy::internal::{Component, Guard, PolicySet, Route, Settings};
-use oncegate_policy::{MissingKey, Mode};
+use oncegate_policy::definitions::Component;
+use oncegate_policy::process::Settings;
+use oncegate_policy::routes::{Guard, MissingKey, Mode, PolicySet, Route};
 use oncegate_server::internal::refusals::{self, SampleRefusal};
 
 const STATUS: (&str, &str) = (

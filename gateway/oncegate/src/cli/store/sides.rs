@@ -3,7 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use oncegate_policy::internal::{StoreAddress, StoreSettings, is_postgres, store_section};
+use oncegate_policy::loading::store_section;
+use oncegate_policy::process::{StoreAddress, StoreSettings, is_postgres};
 use oncegate_server::internal::open_side;
 use oncegate_server::moving::Side;
 

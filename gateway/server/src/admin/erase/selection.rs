@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashSet};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use oncegate_admin_api::internal::{EraseCounts, Whose};
 use oncegate_core::{Identity, Operation, OwnerToken, Record, State};
-use oncegate_policy::internal::{KeyRule, Overlap, PolicySet, Route, ScopeSource};
+use oncegate_policy::routes::{KeyRule, Overlap, PolicySet, Route, ScopeSource};
 
 use crate::admin::keys::{parse_identity, peek};
 use crate::admin::rejection::{Rejection, failed};

@@ -2,7 +2,7 @@
 //! the tenant too. The record's label has the key and the user, so the store is scanned for it.
 
 use oncegate_core::{Identity, Record, hex};
-use oncegate_policy::internal::Route;
+use oncegate_policy::routes::Route;
 use oncegate_store::ScanFilter;
 
 use crate::admin::rejection::Rejection;

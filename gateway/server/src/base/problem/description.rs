@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use http::HeaderMap;
-use oncegate_policy::Contract;
+use oncegate_policy::responses::Contract;
 
 use super::Problem;
 use super::retry::Retry;
@@ -55,7 +55,7 @@ impl Problem {
 mod tests {
     use std::collections::BTreeSet;
 
-    use oncegate_policy::{ROUTE_REFUSALS, UNROUTED_REFUSALS};
+    use oncegate_policy::responses::{ROUTE_REFUSALS, UNROUTED_REFUSALS};
 
     #[test]
     fn a_contract_can_name_every_refusal_and_no_other() {

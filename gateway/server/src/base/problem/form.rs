@@ -1,7 +1,7 @@
 //! Renders the body of a problem, in each supported form.
 
 use http::HeaderValue;
-use oncegate_policy::{ProblemForm, ProblemPart};
+use oncegate_policy::responses::{ProblemForm, ProblemPart};
 use serde::Serialize;
 use serde_json::{Value, json};
 

@@ -4,7 +4,7 @@
 //! an account, describes the stored result. The retry's value would misreport it.
 
 use http::{HeaderMap, HeaderName};
-use oncegate_policy::ReplayDrop;
+use oncegate_policy::values::ReplayDrop;
 
 use crate::exchange::request::contract::ECHO_BYTES_MAX;
 

@@ -15,10 +15,10 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use http::response::Parts;
 use http::{HeaderMap, header};
-use oncegate_core::{Judgement, Proof};
+use oncegate_core::{Judgement, Meaning, Proof};
 use oncegate_plugin_host as plugin_host;
-use oncegate_policy::internal::{Guard, listed_status};
-use oncegate_policy::{Delivery, Evidence, Meaning, SettleTable};
+use oncegate_policy::responses::{Delivery, Evidence, SettleTable, listed_status};
+use oncegate_policy::routes::Guard;
 
 use self::declared::Declared;
 pub(crate) use self::declared::Hop;

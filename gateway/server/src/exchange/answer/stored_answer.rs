@@ -9,7 +9,7 @@ use http::response::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use hyper::ext::ReasonPhrase;
 use oncegate_core::Answer;
-use oncegate_policy::ReplayDrop;
+use oncegate_policy::values::ReplayDrop;
 
 use super::echo::echoed_ids;
 use crate::base::headers;

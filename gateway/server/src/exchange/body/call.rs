@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
-use oncegate_policy::ClientStreams;
+use oncegate_policy::responses::ClientStreams;
 use tokio::time::timeout;
 
 use super::early::Unfinished;

@@ -13,7 +13,7 @@ use http::header::CONTENT_ENCODING;
 use http::request::Parts;
 use oncegate_plugin_host::internal::Entries;
 use oncegate_plugin_host::{self as plugin_host, Decision, Plugin};
-use oncegate_policy::{MissingKey, OldRuleUse};
+use oncegate_policy::routes::{MissingKey, OldRuleUse};
 
 use super::reader::Stop;
 use super::view::view_of;

@@ -1,8 +1,7 @@
 //! Makes the label of an execution. See [`crate::records::label`].
 
 use http::HeaderValue;
-use oncegate_policy::Mode;
-use oncegate_policy::internal::ScopeSource;
+use oncegate_policy::routes::{Mode, ScopeSource};
 
 use super::stage::Keyed;
 use crate::base::headers::sole_value;

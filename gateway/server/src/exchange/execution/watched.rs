@@ -12,10 +12,11 @@ use http::request::Parts;
 use http::{HeaderMap, Method, Response, Uri};
 use http_body_util::BodyExt;
 use hyper::body::Body as HttpBody;
+use oncegate_core::Meaning;
 use oncegate_http::upstream::CallError;
-use oncegate_policy::internal::ScopeSource;
-use oncegate_policy::policy::SAFE_METHODS;
-use oncegate_policy::{Meaning, OTHER_SAFE_METHODS, SettleTable};
+use oncegate_policy::responses::SettleTable;
+use oncegate_policy::routes::ScopeSource;
+use oncegate_policy::values::{OTHER_SAFE_METHODS, SAFE_METHODS};
 use parking_lot::Mutex;
 
 use crate::base::headers;

@@ -8,8 +8,9 @@ use http::{HeaderMap, HeaderValue, Response, header};
 use oncegate_core::UnknownReason;
 use oncegate_http::internal::send_buffered;
 use oncegate_http::upstream::{CallError, LeaseEnd, LossCause, ResponseBody};
-use oncegate_policy::internal::Guard;
-use oncegate_policy::{Protocol as HttpVersion, StreamedAnswers};
+use oncegate_policy::definitions::Protocol as HttpVersion;
+use oncegate_policy::responses::StreamedAnswers;
+use oncegate_policy::routes::Guard;
 use tokio::time::Instant;
 
 use super::answer_reader::{read, read_large, unasked_bytes};

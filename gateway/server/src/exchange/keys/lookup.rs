@@ -41,7 +41,7 @@ use std::sync::Arc;
 use http::uri::Authority;
 use oncegate_core::{Fingerprint, Identity};
 use oncegate_plugin_host as plugin_host;
-use oncegate_policy::OnStoreError;
+use oncegate_policy::routes::OnStoreError;
 
 pub(crate) use self::by_key::{callers_for_scope, identities_for_key};
 use self::candidates::{Candidates, Identities};

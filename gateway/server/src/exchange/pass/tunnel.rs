@@ -10,7 +10,7 @@ use http::{HeaderMap, HeaderValue, Method, Response, header};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use oncegate_http::upstream::ResponseBody;
-use oncegate_policy::Protocol as HttpVersion;
+use oncegate_policy::definitions::Protocol as HttpVersion;
 use tokio_util::io::InspectReader;
 use tokio_util::sync::CancellationToken;
 

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use oncegate_core::Resolution;
-use oncegate_policy::Probe;
+use oncegate_policy::routes::Probe;
 use tokio::time::Instant;
 
 use super::request::{self, Inconclusive, Meaning, ProbeQuery};

@@ -4,7 +4,7 @@
 use oncegate_core::internal::evidence::{self, AskedKey, Doubt, Evidence, Execution};
 use oncegate_core::{Fence, Identity, Record, Resolution, State};
 use oncegate_http::errors::chain;
-use oncegate_policy::Probe;
+use oncegate_policy::routes::Probe;
 use tokio::time::Instant;
 
 use super::control;

@@ -9,10 +9,9 @@ use oncegate_core::{Fence, Resolution};
 use oncegate_http::internal::send_buffered;
 use oncegate_http::upstream::CallError;
 use oncegate_plugin_host::{self as plugin_host, Plugin};
-use oncegate_policy::internal::ScopeSource;
-use oncegate_policy::{
+use oncegate_policy::routes::{
     Piece, Probe, ProbeAnswer, ProbeHeader, ProbeRule, ProbeRules, ProbeSource, ProbeValue,
-    Template, is_probe_failure,
+    ScopeSource, Template, is_probe_failure,
 };
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::time::{Instant, sleep_until};
@@ -360,7 +359,8 @@ fn encode(text: &str, out: &mut String) {
 
 #[cfg(test)]
 mod tests {
-    use oncegate_policy::{JsonPointer, StatusPattern};
+    use oncegate_policy::responses::StatusPattern;
+    use oncegate_policy::values::JsonPointer;
     use serde_json::json;
 
     use super::*;

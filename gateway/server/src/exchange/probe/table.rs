@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use http::HeaderValue;
 use oncegate_core::{Fence, Identity, Operation, Record, State, Timestamp};
-use oncegate_policy::internal::Route;
+use oncegate_policy::routes::Route;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -246,9 +246,9 @@ impl Controls {
 
 #[cfg(test)]
 mod tests {
+    use oncegate_config::layers::Environment;
     use oncegate_core::{Claim, Fingerprint, Key, OwnerToken, UnknownReason};
-    use oncegate_policy::internal::quick;
-    use oncegate_policy::{Environment, Quick};
+    use oncegate_policy::loading::{Quick, quick};
 
     use super::*;
 

@@ -5,7 +5,7 @@ use std::pin::pin;
 use http::HeaderMap;
 use http::header::CONTENT_LENGTH;
 use http::response::Parts;
-use oncegate_policy::Meaning;
+use oncegate_core::Meaning;
 
 use super::header::{Confirmation, confirmation, is_confirmed};
 use super::success::shows_success;

@@ -8,8 +8,7 @@ use std::time::Duration;
 use http::HeaderMap;
 use http::header::RETRY_AFTER;
 use oncegate_core::internal::backoff::Backoff;
-use oncegate_core::{Proof, UnknownReason};
-use oncegate_policy::Meaning;
+use oncegate_core::{Meaning, Proof, UnknownReason};
 
 use super::header::{Confirmation, attach_only_serials, confirmation, is_confirmed};
 use super::todays_route::is_sent_again;

@@ -5,7 +5,7 @@
 
 use std::iter::from_fn;
 
-use oncegate_policy::{OTHER_SAFE_METHODS, SAFE_METHODS};
+use oncegate_policy::values::{OTHER_SAFE_METHODS, SAFE_METHODS};
 use serde_json::Value;
 
 use crate::base::framing::text::Splitter;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use http::HeaderName;
 use oncegate_core::Operation;
 use oncegate_plugin_host as plugin_host;
-use oncegate_policy::internal::{Guard, KeyRule, Route, ScopeSource};
+use oncegate_policy::routes::{Guard, KeyRule, Route, ScopeSource};
 
 use super::protocol::{Protocol, ProtocolPlugin};
 use super::reply::Reply;

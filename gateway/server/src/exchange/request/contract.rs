@@ -8,8 +8,10 @@ use std::time::{Duration, SystemTime};
 
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, header};
-use oncegate_policy::internal::{Guard, Route};
-use oncegate_policy::{Contract, Mode, OnUnknown, SAFE_METHODS};
+use oncegate_core::OnUnknown;
+use oncegate_policy::responses::Contract;
+use oncegate_policy::routes::{Guard, Mode, Route};
+use oncegate_policy::values::SAFE_METHODS;
 
 use super::reply::Reply;
 use crate::base::headers::{self, add_to_list};

@@ -26,10 +26,10 @@ use axum::body::Body;
 use bytes::Bytes;
 use http::response::Parts;
 use http::{HeaderMap, Response, header};
-use oncegate_core::{Judgement, Proof};
+use oncegate_core::{Judgement, Meaning, Proof};
 use oncegate_plugin_host::{Decision, GatewayRefusal};
-use oncegate_policy::internal::Guard;
-use oncegate_policy::{InFlight, Meaning, OnDisconnect, SettleTable};
+use oncegate_policy::responses::{OnDisconnect, SettleTable};
+use oncegate_policy::routes::{Guard, InFlight};
 
 pub(crate) use self::content::Content;
 use self::graphql::PersistedDocument;

@@ -3,7 +3,7 @@
 use axum::body::Body;
 use http::{HeaderValue, Response};
 use oncegate_plugin_host::Replay;
-use oncegate_policy::internal::Route;
+use oncegate_policy::routes::Route;
 use tokio::sync::oneshot;
 
 use super::protocol::ProtocolPlugin;

@@ -5,7 +5,7 @@ use std::fmt::Display;
 
 use http::Uri;
 use http::request::Parts;
-use oncegate_policy::internal::{MatchedRoute, PolicySet, ResolvedPath};
+use oncegate_policy::routes::{MatchedRoute, PolicySet, ResolvedPath};
 
 use crate::base::problem::Problem;
 

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use http::request::Parts;
 use oncegate_core::{Fence, Identity};
-use oncegate_policy::internal::Route;
+use oncegate_policy::routes::Route;
 
 use crate::telemetry::metrics::{KeyMisuse, OperationMetrics, TimedStep};
 use crate::telemetry::traces::{Trace, UpstreamSpan};

@@ -13,7 +13,7 @@ use oncegate_core::{
 };
 use oncegate_http::errors::chain;
 use oncegate_http::upstream::LeaseEnd;
-use oncegate_policy::internal::Guard;
+use oncegate_policy::routes::Guard;
 use oncegate_store::{Certainty, Error, ErrorKind};
 use tokio::time::Instant;
 

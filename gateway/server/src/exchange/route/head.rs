@@ -21,7 +21,7 @@ const SPELLED_WITH_A_DASH: [&str; 7] = [
 /// Checks the method, the target, the authority and ambiguous headers. The listener has already
 /// checked the framing. Returns the authority, which an HTTP/1.0 request may lack.
 pub(crate) fn check(parts: &http::request::Parts) -> Result<Option<Authority>, Problem> {
-    if oncegate_policy::method_is_ambiguous(parts.method.as_str()) {
+    if oncegate_policy::values::method_is_ambiguous(parts.method.as_str()) {
         // `post` would miss a route for POST, and frameworks that ignore case would still run it.
         return refuse("A method is written in capitals.");
     }

@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use http::Request;
+use oncegate_config::layers::Environment;
 use oncegate_http::upstream::UpstreamClient;
 use oncegate_plugin_host::{Host, Limits};
-use oncegate_policy::{Environment, Source};
+use oncegate_policy::loading::Source;
 use oncegate_store::{Clock, MemoryStore};
 use parking_lot::Mutex;
 use proptest::collection::vec;
@@ -50,7 +51,7 @@ async fn gateway(executions: &Executions) -> Arc<Gateway> {
     let path = directory.path().join("policy.toml");
     std::fs::write(&path, POLICY).expect("written");
     let source = Source { path, env: Environment::default() };
-    let loaded = oncegate_policy::internal::load(&source).expect("a policy");
+    let loaded = oncegate_policy::loading::load(&source).expect("a policy");
     let settings = loaded.settings.clone();
     let limits = Limits { wall_time: std::time::Duration::from_secs(3), ..Limits::default() };
     let host = Host::new(limits).expect("an engine");

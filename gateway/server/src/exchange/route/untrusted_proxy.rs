@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::sync::Once;
 
 use oncegate_http::{Peer, hops};
-use oncegate_policy::address::is_public;
+use oncegate_policy::values::is_public;
 
 use crate::exchange::gateway::Gateway;
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use http::response::Parts;
 use oncegate_core::{Answer, Identity};
-use oncegate_policy::InFlight;
+use oncegate_policy::routes::InFlight;
 
 use super::live::{Buffer, Joinable};
 use crate::base::outcome::Outcome;

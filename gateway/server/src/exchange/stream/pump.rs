@@ -11,7 +11,8 @@ use hyper::body::Frame;
 use oncegate_core::UnknownReason;
 use oncegate_http::errors::chain;
 use oncegate_http::upstream::ResponseBody;
-use oncegate_policy::{OnDisconnect, Protocol as HttpVersion};
+use oncegate_policy::definitions::Protocol as HttpVersion;
+use oncegate_policy::responses::OnDisconnect;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep_until};
 

@@ -4,7 +4,8 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::ArcSwap;
-use oncegate_policy::internal::{KeyRule, TenantField};
+use oncegate_policy::definitions::TenantField;
+use oncegate_policy::routes::KeyRule;
 
 use crate::base::clock;
 use crate::rules::epoch::policy_history::ACTIVE_WINDOW;
@@ -102,7 +103,7 @@ impl TenantHistory {
 #[cfg(test)]
 mod tests {
     use oncegate_core::Operation;
-    use oncegate_policy::internal::{BodyComparison, FingerprintRule, ScopeSource};
+    use oncegate_policy::routes::{BodyComparison, FingerprintRule, ScopeSource};
 
     use super::*;
 

@@ -6,10 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use oncegate_core::hex;
-use oncegate_policy::RouteIndex;
-use oncegate_policy::internal::{
-    AuthMethod, Component, Overlap, PluginSpec, ProfileFields, ProfileText, Profiled, Route,
-};
+use oncegate_policy::definitions::{AuthMethod, Component, PluginSpec};
+use oncegate_policy::matching::RouteIndex;
+use oncegate_policy::routes::{Overlap, ProfileFields, ProfileText, Profiled, Route};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 

@@ -6,7 +6,7 @@
 //!
 //! For the same reason, unsealed answers are not compressed while an earlier release may be running.
 
-use oncegate_policy::Sealing;
+use oncegate_policy::process::Sealing;
 use oncegate_store::SealingSwitch;
 
 use super::compare::{Difference, Group};

@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use oncegate_core::UnknownReason;
-use oncegate_policy::Mode;
-use oncegate_policy::internal::PolicySet;
+use oncegate_policy::routes::{Mode, PolicySet};
 
 use crate::base::owner::{self, OperationMark};
 use crate::records::unknown_index::Entry;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use oncegate_plugin_host::internal::Entries;
-use oncegate_policy::settings;
+use oncegate_policy::process;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
@@ -44,7 +44,7 @@ struct ScopeUsage {
 }
 
 impl Scopes {
-    pub(super) fn new(settings: &settings::Overload) -> Self {
+    pub(super) fn new(settings: &process::Overload) -> Self {
         let interval = u32::try_from(settings.new_keys_per_second).unwrap_or(u32::MAX);
         Self {
             interval: Duration::from_secs(1).checked_div(interval),
@@ -134,7 +134,7 @@ mod tests {
     const OTHER: ScopeDigest = [2; 16];
 
     fn scopes(new_keys_per_second: usize, live_keys: usize) -> Scopes {
-        Scopes::new(&settings::Overload {
+        Scopes::new(&process::Overload {
             max_running: 1,
             max_waiting: 1,
             max_wait: Duration::ZERO,

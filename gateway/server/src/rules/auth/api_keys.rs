@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use http::HeaderMap;
 use oncegate_config::bounded::{self, DATA_BYTES_MAX};
 use oncegate_core::unhex;
-use oncegate_policy::auth;
+use oncegate_policy::definitions;
 use sha2::{Digest, Sha256};
 
 use super::request::only_value;
@@ -20,7 +20,7 @@ pub(super) struct ApiKeys {
 }
 
 impl ApiKeys {
-    pub(super) async fn load(rule: &auth::ApiKeys) -> Result<Self, String> {
+    pub(super) async fn load(rule: &definitions::ApiKeys) -> Result<Self, String> {
         let file = rule.file.display();
         let text = read_file(&rule.file, DATA_BYTES_MAX).await.and_then(bounded::text);
         let text = text.map_err(|error| format!("{file} cannot be read: {error}"))?;

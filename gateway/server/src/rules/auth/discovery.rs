@@ -5,8 +5,7 @@
 
 use std::sync::Arc;
 
-use oncegate_policy::internal::{Upstream, split_url};
-use oncegate_policy::upstream::Endpoint;
+use oncegate_policy::definitions::{Endpoint, Upstream, split_url};
 use serde::Deserialize;
 
 /// How much of a document's value goes into the log.

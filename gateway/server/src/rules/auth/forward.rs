@@ -6,7 +6,7 @@ use http::request::Parts;
 use http::{HeaderName, HeaderValue, StatusCode, header};
 use oncegate_http::headers::host_of;
 use oncegate_http::upstream::UpstreamClient;
-use oncegate_policy::internal::{ForwardAuth, PrincipalSource};
+use oncegate_policy::definitions::{ForwardAuth, PrincipalSource};
 use serde_json::Value;
 
 use super::request::{fetch, only_value};
@@ -68,7 +68,7 @@ pub(super) async fn ask(
 fn target(rule: &ForwardAuth, parts: &Parts) -> Result<String, Problem> {
     let path = match rule.raw_path {
         true => parts.uri.path().into(),
-        false => oncegate_policy::canonical(parts.uri.path())
+        false => oncegate_policy::matching::canonical(parts.uri.path())
             .map_err(|why| Problem::BadRequest(format!("The target is refused: {why}.")))?,
     };
     Ok(parts.uri.query().map_or_else(|| path.to_string(), |query| format!("{path}?{query}")))

@@ -5,8 +5,7 @@ use http::{HeaderMap, HeaderValue, header};
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::{Algorithm, Validation, decode, decode_header};
 use oncegate_http::upstream::UpstreamClient;
-use oncegate_policy::auth::JwtAlgorithm;
-use oncegate_policy::internal::Jwt;
+use oncegate_policy::definitions::{Jwt, JwtAlgorithm};
 use serde_json::{Map, Value};
 
 use super::key_set::KeySet;

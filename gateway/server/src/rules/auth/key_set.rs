@@ -7,7 +7,7 @@ use bytes::Bytes;
 use jsonwebtoken::{Algorithm, DecodingKey};
 use oncegate_config::bounded::DOCUMENT_BYTES_MAX;
 use oncegate_http::upstream::UpstreamClient;
-use oncegate_policy::internal::{Jwt, JwtKeys, Upstream};
+use oncegate_policy::definitions::{Jwt, JwtKeys, Upstream};
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::Value;

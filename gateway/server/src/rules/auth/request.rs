@@ -10,7 +10,7 @@ use http_body_util::{BodyExt, Limited};
 use oncegate_http::errors::chain;
 use oncegate_http::internal::send_buffered;
 use oncegate_http::upstream::{CallError, UpstreamClient};
-use oncegate_policy::internal::Upstream;
+use oncegate_policy::definitions::Upstream;
 use tokio::time::{Instant, sleep_until};
 
 const ANSWER_BYTES_MAX: usize = 256 << 10;

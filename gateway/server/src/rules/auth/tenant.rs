@@ -3,7 +3,7 @@
 use std::sync::{LazyLock, OnceLock};
 
 use oncegate_core::Framer;
-use oncegate_policy::internal::{TenantField, USUAL_TENANT_CLAIMS};
+use oncegate_policy::definitions::{TenantField, USUAL_TENANT_CLAIMS};
 use serde_json::Value;
 
 /// The fields of `tenant` that a credential has, each as its JSON pointer and its value, sorted by pointer.

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderName, HeaderValue, Response, StatusCode, header};
 use oncegate_http::headers::host_of;
-use oncegate_policy::JsonPointer;
+use oncegate_policy::values::JsonPointer;
 use serde_json::Value;
 
 /// Applications redirect plain HTTP, and bind a session to a browser or an address.

@@ -10,8 +10,8 @@ use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use hmac::{Hmac, KeyInit, Mac};
 use http::HeaderMap;
 use oncegate_core::unhex;
-use oncegate_policy::settings::Secrets;
-use oncegate_policy::{SignatureScheme, Verify};
+use oncegate_policy::definitions::{SignatureScheme, Verify};
+use oncegate_policy::process::Secrets;
 use sha2::Sha256;
 
 use super::challenge;

@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use oncegate_policy::internal::Guard;
+use oncegate_policy::routes::Guard;
 
 use super::previous::PreviousRoute;
 use super::versions::versions;

@@ -1,6 +1,6 @@
 //! Warns of a change of the store. A start cannot do that: the new store knows nothing of the old one.
 
-use oncegate_policy::internal::StoreSettings;
+use oncegate_policy::process::StoreSettings;
 
 /// A note if the records are looked for in another place.
 pub fn other_store_note(before: &StoreSettings, after: &StoreSettings) -> Option<String> {

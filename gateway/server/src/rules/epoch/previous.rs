@@ -3,11 +3,10 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::{Duration, SystemTime};
 
-use oncegate_policy::internal::{
+use oncegate_policy::matching::{Matcher, RouteIndex, RouteMatch};
+use oncegate_policy::routes::{
     FingerprintRule, Guard, PolicySet, Route, ScopeSource, record_lifetime,
 };
-use oncegate_policy::matcher::Matcher;
-use oncegate_policy::{RouteIndex, RouteMatch};
 use serde::{Deserialize, Serialize};
 
 use super::{Epoch, of_overlap, of_route};

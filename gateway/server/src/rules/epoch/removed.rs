@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
-use oncegate_policy::internal::{Coverage, GuardedWrites, Handling};
+use oncegate_policy::routes::{Coverage, GuardedWrites, Handling};
 
 use super::policy_history::{ACTIVE_WINDOW, Usage};
 use crate::rules::kept_guards::KeptGuards;

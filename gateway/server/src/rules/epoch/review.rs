@@ -7,8 +7,8 @@
 use std::collections::HashSet;
 use std::time::{Duration, SystemTime};
 
-use oncegate_policy::internal::{Guard, OldKeys, Overlap, Route};
-use oncegate_policy::{Problem, Problems};
+use oncegate_config::error::{Problem, Problems};
+use oncegate_policy::routes::{Guard, OldKeys, Overlap, Route};
 
 use super::advice::advice;
 use super::previous::{PreviousOverlap, PreviousRoute, PreviousRoutes};

@@ -5,8 +5,8 @@
 
 use std::time::SystemTime;
 
-use oncegate_policy::Problem;
-use oncegate_policy::internal::Handling;
+use oncegate_config::error::Problem;
+use oncegate_policy::routes::Handling;
 
 use super::review::{Review, Trigger, compare};
 use crate::rules::generation::Generation;

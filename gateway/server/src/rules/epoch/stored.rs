@@ -9,11 +9,12 @@ use std::collections::HashSet;
 use std::time::{Duration, SystemTime};
 
 use oncegate_core::hex;
-use oncegate_policy::internal::{
-    Component, Coverage, Guard, Overlap, PolicySet, Route, RouteOutline, longest_record_lifetime,
+use oncegate_policy::definitions::Component;
+use oncegate_policy::matching::{PathPattern, RouteMatch};
+use oncegate_policy::routes::{
+    Coverage, Guard, Mode, Overlap, PolicySet, Route, RouteOutline, longest_record_lifetime,
     record_lifetime,
 };
-use oncegate_policy::{Mode, PathPattern, RouteMatch};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 

@@ -1,6 +1,6 @@
 //! The scope of an epoch, with the setting `tenant` of its authenticator.
 
-use oncegate_policy::internal::TenantField;
+use oncegate_policy::definitions::TenantField;
 
 /// Stands between the two parts of the text.
 const SEPARATOR: &str = " with tenant ";

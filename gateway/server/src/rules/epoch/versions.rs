@@ -2,8 +2,7 @@
 //! equivalent (`same_keys_as`).
 
 use oncegate_core::hex;
-use oncegate_policy::FormerComponent;
-use oncegate_policy::internal::{Component, PluginProperties, PluginSpec};
+use oncegate_policy::definitions::{Component, FormerComponent, PluginProperties, PluginSpec};
 use sha2::{Digest, Sha256};
 
 use crate::rules::generation::Generation;

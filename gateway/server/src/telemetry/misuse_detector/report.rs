@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use http::{HeaderName, Method};
-use oncegate_policy::internal::{Route, ScopeSource};
-use oncegate_policy::matcher::Segment;
+use oncegate_policy::matching::Segment;
+use oncegate_policy::routes::{Route, ScopeSource};
 use parking_lot::Mutex;
 
 use super::executions::RetryCause;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use http::header::CONTENT_ENCODING;
 use http::{HeaderMap, HeaderName};
 use oncegate_plugin_host::{Answer, decompress};
-use oncegate_policy::internal::ScopeSource;
+use oncegate_policy::routes::ScopeSource;
 use serde::Serialize;
 
 use super::Capture;

@@ -5,8 +5,10 @@ use std::collections::HashSet;
 
 use http::{HeaderMap, HeaderName, header};
 use oncegate_core::Key;
-use oncegate_policy::internal::{AuthMethod, Route};
-use oncegate_policy::{Confidential, JsonPointer};
+use oncegate_policy::definitions::AuthMethod;
+use oncegate_policy::process::Confidential;
+use oncegate_policy::routes::Route;
+use oncegate_policy::values::JsonPointer;
 use serde_json::Value;
 use serde_json::value::RawValue;
 use sha2::{Digest, Sha256};

@@ -9,7 +9,7 @@
 
 use http::{HeaderMap, header};
 use oncegate_core::may_release;
-use oncegate_policy::Delivery::{self, MayHaveRun, NotSent};
+use oncegate_policy::responses::Delivery::{self, MayHaveRun, NotSent};
 
 /// How much of a body is searched. The error pages of proxies are shorter.
 const SEARCHED_BYTES: usize = 4096;

@@ -4,7 +4,7 @@
 //! `error` of a member. Either could hide that the request may have run.
 
 use http::HeaderMap;
-use oncegate_policy::Delivery;
+use oncegate_policy::responses::Delivery;
 
 /// Errors for a connection that was never established.
 ///

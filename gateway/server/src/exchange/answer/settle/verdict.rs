@@ -5,8 +5,7 @@
 //! may show an execution. A new proof gets both without further code.
 
 use http::StatusCode;
-use oncegate_core::{Judgement, Proof};
-use oncegate_policy::Meaning;
+use oncegate_core::{Judgement, Meaning, Proof};
 
 use super::declared::Declared;
 

@@ -1,6 +1,7 @@
 //! Permits against a store with injected faults. Whatever happens to the task that holds a permit,
 //! a retry finds the true state of the key.
 
+use oncegate_config::layers::Environment;
 use oncegate_core::internal::evidence::{self, Evidence, Execution, Rules, SentKey};
 use oncegate_core::{
     Answer, Fingerprint, Identity, Operation, OwnerToken, Phases, Release, Reserve, ReserveVerdict,
@@ -8,8 +9,7 @@ use oncegate_core::{
 };
 use oncegate_http::upstream::LeaseEnd;
 use oncegate_plugin_host::{Host, Limits};
-use oncegate_policy::internal::LoadedConfig;
-use oncegate_policy::{Environment, Quick};
+use oncegate_policy::loading::{LoadedConfig, Quick};
 use oncegate_store::{Clock, Fault, FaultPlan, FaultyStore, MemoryStore};
 
 use super::reservation::BACKOFF;
@@ -32,7 +32,7 @@ pub(in crate::exchange) async fn gateway(plan: &FaultPlan) -> Arc<Gateway> {
 pub(in crate::exchange) fn policy() -> LoadedConfig {
     let quick = Quick { upstream: "http://127.0.0.1:9".to_owned(), ..Quick::default() };
     let (edition, limits) = Default::default();
-    oncegate_policy::internal::quick(&quick, edition, &limits, &Environment::default())
+    oncegate_policy::loading::quick(&quick, edition, &limits, &Environment::default())
         .expect("a policy")
 }
 

@@ -8,7 +8,7 @@ use oncegate_core::internal::frame::frame_identity;
 use oncegate_core::{Framer, Identity, Key, Operation};
 use oncegate_plugin_host::internal::Entries;
 use oncegate_plugin_host::{self as plugin_host, KeySource, Tracking};
-use oncegate_policy::internal::{Guard, KeyRule, PolicySet};
+use oncegate_policy::routes::{Guard, KeyRule, PolicySet};
 use sha2::{Digest, Sha256};
 
 use super::compat::Compat;

@@ -7,8 +7,8 @@
 use http::header::CONTENT_ENCODING;
 use oncegate_plugin_host::internal::{Entries, as_read_by_0_3, is_read_leniently};
 use oncegate_plugin_host::{self as plugin_host, JsonList, KeySource, Part, PartError};
-use oncegate_policy::JsonPointer;
-use oncegate_policy::internal::{BodyComparison, FingerprintRule};
+use oncegate_policy::routes::{BodyComparison, FingerprintRule};
+use oncegate_policy::values::JsonPointer;
 
 use super::compat::Compat;
 use super::derivation::PluginOutput;

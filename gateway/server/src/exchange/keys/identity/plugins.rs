@@ -4,8 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use oncegate_plugin_host::{self as plugin_host, Decision, DeriveError};
-use oncegate_policy::internal::Guard;
-use oncegate_policy::{MissingKey, OnPluginError};
+use oncegate_policy::routes::{Guard, MissingKey, OnPluginError};
 
 use super::compat::Compat;
 use super::derivation::PluginOutput;

@@ -6,8 +6,8 @@
 use http::HeaderMap;
 use oncegate_http::hops::overrides_method;
 use oncegate_plugin_host::{Decision, KeySource};
-use oncegate_policy::OTHER_SAFE_METHODS;
-use oncegate_policy::internal::Guard;
+use oncegate_policy::routes::Guard;
+use oncegate_policy::values::OTHER_SAFE_METHODS;
 
 use crate::base::headers;
 

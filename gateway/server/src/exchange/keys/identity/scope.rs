@@ -6,7 +6,7 @@ use http::HeaderMap;
 use oncegate_core::Framer;
 use oncegate_http::headers::joined_cookies;
 use oncegate_plugin_host as plugin_host;
-use oncegate_policy::internal::ScopeSource;
+use oncegate_policy::routes::ScopeSource;
 
 use super::compat::Compat;
 use super::credential::{self, Credential, ScopeBasis};

@@ -4,12 +4,12 @@
 use std::sync::Arc;
 
 use http::HeaderName;
+use oncegate_config::layers::Environment;
 use oncegate_core::{Fingerprint, Key, hex};
 use oncegate_plugin_host::{self as plugin_host, KeySource, Part, Tracking};
-use oncegate_policy::internal::{
-    BodyComparison, FingerprintRule, KeyRule, LoadedConfig, ScopeSource,
-};
-use oncegate_policy::{Environment, JsonPointer, Quick};
+use oncegate_policy::loading::{LoadedConfig, Quick};
+use oncegate_policy::routes::{BodyComparison, FingerprintRule, KeyRule, ScopeSource};
+use oncegate_policy::values::JsonPointer;
 
 use super::*;
 use crate::base::fingerprint::{LargeValues, fingerprint_of};
@@ -21,7 +21,7 @@ const BODY: &str = r#"{"amount": 5.0, "to": "ü", "sent_at": 1}"#;
 fn policy() -> LoadedConfig {
     let quick = Quick { upstream: UPSTREAM.to_owned(), ..Quick::default() };
     let (edition, limits) = Default::default();
-    oncegate_policy::internal::quick(&quick, edition, &limits, &Environment::default())
+    oncegate_policy::loading::quick(&quick, edition, &limits, &Environment::default())
         .expect("a policy")
 }
 

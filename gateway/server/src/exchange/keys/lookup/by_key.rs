@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use oncegate_core::{Identity, Key};
 use oncegate_plugin_host::{self as plugin_host, KeySource, Tracking};
-use oncegate_policy::internal::{KeyRule, Route, ScopeSource};
+use oncegate_policy::routes::{KeyRule, Route, ScopeSource};
 
 use super::candidates::identities;
 use super::rule_output::{RuleOutput, Source};

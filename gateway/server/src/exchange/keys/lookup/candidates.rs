@@ -3,7 +3,7 @@
 
 use oncegate_core::{Fingerprint, Identity, Key, OnUnknown};
 use oncegate_plugin_host::KeySource;
-use oncegate_policy::internal::KeyRule;
+use oncegate_policy::routes::KeyRule;
 
 use super::optional_scope;
 use super::outputs::RuleOutputs;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use http::header::CONTENT_ENCODING;
 use oncegate_plugin_host as plugin_host;
-use oncegate_policy::internal::KeyRule;
+use oncegate_policy::routes::KeyRule;
 
 use super::rule_output::{RuleOutput, Source};
 use super::superseded;

@@ -8,7 +8,7 @@
 //! [superseded](super::superseded) record. Always doing that would store each answer twice, and take the key from
 //! the request without an account.
 
-use oncegate_policy::internal::KeyRule;
+use oncegate_policy::routes::KeyRule;
 
 use super::rule_output::{RuleOutput, Source};
 use crate::exchange::keys::identity::PluginOutput;

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use oncegate_plugin_host as plugin_host;
-use oncegate_policy::OldRuleUse;
-use oncegate_policy::internal::KeyRule;
+use oncegate_policy::routes::{KeyRule, OldRuleUse};
 
 use super::earlier_releases::{self, Today};
 use super::rule_output::{RuleOutput, Source};

@@ -7,7 +7,8 @@ use std::time::SystemTime;
 
 use oncegate_core::Identity;
 use oncegate_plugin_host::{KeySource, Part};
-use oncegate_policy::internal::{KeyKind, KeyRule};
+use oncegate_policy::definitions::KeyKind;
+use oncegate_policy::routes::KeyRule;
 
 use super::plan::{Plan, PlannedRecord, Receipt, Receipts};
 use super::rule_output::{RuleOutput, Source};

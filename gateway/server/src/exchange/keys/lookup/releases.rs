@@ -1,7 +1,7 @@
 //! The identities that earlier releases give a request, and how their records are used.
 
 use oncegate_core::{Operation, Record};
-use oncegate_policy::internal::{Guard, Overlap};
+use oncegate_policy::routes::{Guard, Overlap};
 
 use super::plan::Access;
 use super::rule_output::{RuleOutput, Source};

@@ -1,6 +1,6 @@
 //! One way in which a request may have been recorded: a plugin output under a key rule.
 
-use oncegate_policy::internal::KeyRule;
+use oncegate_policy::routes::KeyRule;
 
 use crate::exchange::keys::identity::PluginOutput;
 

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use oncegate_core::{Fingerprint, OnUnknown};
 use oncegate_plugin_host as plugin_host;
-use oncegate_policy::internal::Guard;
+use oncegate_policy::routes::Guard;
 
 use super::plan::PlannedRecord;
 use crate::exchange::keys::identity::{Compat, PluginOutput};

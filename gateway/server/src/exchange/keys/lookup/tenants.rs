@@ -10,7 +10,7 @@
 //! With receipts the record is not marked, and counts for all tenants as in an overlap. A gateway with the earlier
 //! setting may send the request again, so the upstream must also have the receipt that they share.
 
-use oncegate_policy::internal::KeyRule;
+use oncegate_policy::routes::KeyRule;
 
 use super::rule_output::{RuleOutput, Source};
 use crate::exchange::keys::identity::PluginOutput;

@@ -6,12 +6,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use flate2::{Compression, write::GzEncoder};
+use oncegate_config::layers::Environment;
 use oncegate_core::{
     Answer, Claim, Ending, Finish, Framer, OnUnknown, OwnerToken, Phases, Reserve, ReserveVerdict,
 };
 use oncegate_plugin_host::{Decision, Host, KeySource, Limits, Part};
-use oncegate_policy::internal::{BodyComparison, ScopeSource};
-use oncegate_policy::{Environment, Source};
+use oncegate_policy::loading::Source;
+use oncegate_policy::routes::{BodyComparison, ScopeSource};
 use oncegate_store::{Clock, MemoryStore, Store};
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -202,7 +203,7 @@ async fn gateway(
     let env: Environment = named
         .filter_map(|(name, value)| Some((format!("ONCEGATE_SECRETS__{name}"), value?.to_owned())))
         .collect();
-    let loaded = oncegate_policy::internal::load(&Source { path, env }).expect("a policy");
+    let loaded = oncegate_policy::loading::load(&Source { path, env }).expect("a policy");
     let settings = loaded.settings.clone();
     let generation = Generation::build(1, host, loaded).await.expect("a generation");
     Arc::new(Gateway::new(Arc::clone(store), generation, &settings))

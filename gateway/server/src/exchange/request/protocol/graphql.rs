@@ -11,9 +11,8 @@
 use bytes::Bytes;
 use http::header;
 use http::response::Parts;
-use oncegate_core::{Judgement, Proof};
+use oncegate_core::{Judgement, Meaning, Proof};
 use oncegate_plugin_host::decompress;
-use oncegate_policy::Meaning;
 
 use crate::base::json_text::JsonText;
 
@@ -185,7 +184,7 @@ mod tests {
             (502, "", Unknown, Unknown),
             (503, "", Release, Release),
         ] {
-            let by_table = oncegate_policy::SettleTable::default().meaning(status);
+            let by_table = oncegate_policy::responses::SettleTable::default().meaning(status);
             let check = |document: PersistedDocument, expected| {
                 let found =
                     PersistedDocument::judge(document, status, Some(&Bytes::from(body)), by_table);

@@ -6,7 +6,7 @@
 use bytes::{Bytes, BytesMut};
 use http::HeaderMap;
 use http::response::Parts;
-use oncegate_policy::Meaning;
+use oncegate_core::Meaning;
 
 use super::content::Content;
 use super::graphql;

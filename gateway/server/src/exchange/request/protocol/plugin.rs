@@ -16,7 +16,7 @@ use oncegate_plugin_host::{
     Adapted, AdaptedMessage, Answer, DeriveError, GatewayRefusal, Interpretation, Plugin, Replay,
     Request,
 };
-use oncegate_policy::internal::{Guard, Route};
+use oncegate_policy::routes::{Guard, Route};
 
 use super::plain::decompressed;
 use crate::base::blocking_pool::{is_large, may_be_large};

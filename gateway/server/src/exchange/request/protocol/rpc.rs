@@ -7,9 +7,9 @@ use http::response::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, header};
 use http_body_util::{BodyStream, StreamBody};
 use hyper::body::Frame;
-use oncegate_core::Judgement;
+use oncegate_core::{Judgement, Meaning};
 use oncegate_plugin_host::{GatewayRefusal, decompress};
-use oncegate_policy::{Evidence, Meaning, RpcStatus, SettleTable};
+use oncegate_policy::responses::{Evidence, RpcStatus, SettleTable};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use serde_json::{Value, json};
 
@@ -230,7 +230,7 @@ impl RpcEnding {
 
     /// The meaning that the route itself gives to the status.
     pub(crate) fn listed(self, table: &SettleTable) -> Option<Meaning> {
-        oncegate_policy::internal::listed_rpc_status(table, self.status)
+        oncegate_policy::responses::listed_rpc_status(table, self.status)
     }
 }
 

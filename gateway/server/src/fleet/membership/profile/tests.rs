@@ -3,9 +3,9 @@
 
 use std::fs;
 
+use oncegate_config::layers::Environment;
 use oncegate_plugin_host::{Host, Limits};
-use oncegate_policy::internal::load;
-use oncegate_policy::{Environment, Source};
+use oncegate_policy::loading::{Source, load};
 use proptest::prelude::*;
 
 use super::*;

@@ -2,7 +2,7 @@
 
 use std::time::UNIX_EPOCH;
 
-use oncegate_policy::Secret;
+use oncegate_config::secret::Secret;
 
 use super::*;
 
