@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the programs that are both released and measured, each together with its yardsticks, and copies
+# Builds the programs that are both released and measured, each together with its baselines, and copies
 # them to `release` in the target directory: `release.sh [gateway|events] [aarch64]`.
 #
 # With `aarch64`, a machine with another processor cross-compiles the program. It cannot measure that program,

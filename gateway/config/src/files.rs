@@ -148,10 +148,9 @@ pub fn read_consistently(path: &Path) -> Texts {
     for _ in 1..PASSES_MAX {
         let again = read_all(path);
         let same = texts.len() == again.len()
-            && texts
-                .iter()
-                .zip(&again)
-                .all(|(a, b)| a.0 == b.0 && a.1.as_ref().ok() == b.1.as_ref().ok());
+            && texts.iter().zip(&again).all(|((file, text), (file_again, text_again))| {
+                file == file_again && text.as_ref().ok() == text_again.as_ref().ok()
+            });
         texts = again;
         if same {
             break;

@@ -87,7 +87,7 @@ enum Command {
     Store(store::Store),
     /// Write down requests of a running gateway, to try plugins with them.
     #[command(after_help = record::EXAMPLES)]
-    Record(record::Record),
+    Record(record::RecordArguments),
     /// Write a plugin, and look at it as its author: new, dev, check, run, compare, inspect, bench, push.
     #[command(after_help = oncegate_plugin_author::EXAMPLES)]
     Plugin(oncegate_plugin_author::PluginCommand),

@@ -40,7 +40,7 @@ use crate::recorded::RecordedRequest;
 
 /// One line of the file. `expecting` is part of the error message for a line that is no object.
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields, expecting = "struct Written")]
+#[serde(deny_unknown_fields, expecting = "a request, as a JSON object")]
 struct JsonRequest {
     #[serde(default)]
     method: Option<String>,
@@ -94,7 +94,7 @@ struct JsonRefusal {
 }
 
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields, expecting = "struct WrittenAnswer")]
+#[serde(deny_unknown_fields, expecting = "a response, as a JSON object")]
 struct JsonResponse {
     status: u16,
     #[serde(default)]

@@ -69,7 +69,7 @@ impl Twins {
             let request = Request { body: body.into(), ..request.with_route(&request.route) };
             Digests::of(plugin, &Arc::new(request)).await
         };
-        let is_ignored = async |pair: body::Pair| {
+        let is_ignored = async |pair: body::BodyPair| {
             let original = digests(pair.original).await?;
             Some(!original.leaves_body_to_route && digests(pair.twin).await == Some(original))
         };

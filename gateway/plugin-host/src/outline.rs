@@ -37,12 +37,12 @@ enum Children {
     /// Where each item ends.
     Items(Vec<u32>),
     /// Sorted by their hashes.
-    Members(RandomState, Vec<Member>),
+    Members(RandomState, Vec<HashedMember>),
     Scalar,
 }
 
 /// The hash of a member's decoded name, and the position of name and value together.
-struct Member {
+struct HashedMember {
     hash: u32,
     start: u32,
     end: u32,
@@ -130,7 +130,7 @@ impl Children {
                     // No pointer can spell a name that has no decoded form.
                     members.extend(name.and_then(|name| {
                         let (start, end) = (name.start as u32, value.end as u32);
-                        Some(Member {
+                        Some(HashedMember {
                             hash: hasher.hash_one(&*decoded(&text[name])?) as u32,
                             start,
                             end,
@@ -157,7 +157,7 @@ fn item(text: &[u8], start: usize, ends: &[u32], step: &str) -> Option<Span> {
 fn member(
     text: &[u8],
     hasher: &RandomState,
-    members: &[Member],
+    members: &[HashedMember],
     step: &str,
 ) -> Result<Option<Span>, JsonError> {
     let hash = hasher.hash_one(step.as_bytes()) as u32;

@@ -23,7 +23,7 @@ const GLOBALS_MAX: u32 = 10_000;
 
 /// The error says why the component cannot be snapshotted.
 pub(crate) fn check(component: &[u8]) -> Result<(), String> {
-    let mut scanner = Scanner::default();
+    let mut scanner = SnapshotScanner::default();
     for payload in Parser::new(0).parse_all(component) {
         let problem = payload.and_then(|payload| scanner.scan(payload));
         if let Some(problem) = problem.map_err(|error| error.to_string())? {
@@ -37,7 +37,7 @@ pub(crate) fn check(component: &[u8]) -> Result<(), String> {
 }
 
 #[derive(Default)]
-struct Scanner<'a> {
+struct SnapshotScanner<'a> {
     /// A stack: the current component or module, and those around it.
     functions: Vec<CoreFunctions>,
     globals: u32,
@@ -56,7 +56,7 @@ struct CoreFunctions {
     resource_constructors: HashSet<u32>,
 }
 
-impl<'a> Scanner<'a> {
+impl<'a> SnapshotScanner<'a> {
     /// The problem with a section, if there is one.
     fn scan(&mut self, payload: Payload<'a>) -> wasmparser::Result<Option<&'static str>> {
         let mut passes_code = false;

@@ -3,7 +3,7 @@
 use std::error::Error as StdError;
 use std::fmt;
 
-type BoxError = Box<dyn StdError + Send + Sync>;
+type Cause = Box<dyn StdError + Send + Sync>;
 
 /// What kind of failure it was.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -42,7 +42,7 @@ pub struct Error {
     kind: ErrorKind,
     certainty: Certainty,
     message: String,
-    source: Option<BoxError>,
+    source: Option<Cause>,
 }
 
 impl Error {
@@ -58,7 +58,7 @@ impl Error {
     }
 
     /// Adds the source error.
-    pub fn because(self, source: impl Into<BoxError>) -> Self {
+    pub fn because(self, source: impl Into<Cause>) -> Self {
         Self { source: Some(source.into()), ..self }
     }
 

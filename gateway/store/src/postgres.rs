@@ -45,12 +45,12 @@ use oncegate_postgres::internal::Database;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
-use self::checks::Requirements;
+use self::checks::ServerRequirements;
 use self::clock::DatabaseClock;
 use self::connection::Access;
 use self::monitor::Monitor;
 use self::pool::Pool;
-use self::row::{Address, Content, Kind, Row};
+use self::row::{Content, Kind, Row, RowAddress};
 pub use self::schema::TableCreation;
 use self::schema::{MissingSql, Schema, in_one_line};
 use self::statements::Statements;
@@ -121,7 +121,7 @@ impl PostgresStore {
         let next_version = Arc::new(AtomicI64::new(first_version.cast_signed()));
         let monitor = Arc::new(Monitor {
             database,
-            requirements: Requirements { allow_volatile, durable },
+            requirements: ServerRequirements { allow_volatile, durable },
             schema,
             pool: Arc::clone(&pool),
             clock: Arc::clone(&clock),
@@ -157,12 +157,12 @@ impl PostgresStore {
         self.table.change(self.record(id), NO_DEADLINE, plant).await
     }
 
-    fn record<'a>(&self, id: &'a Identity) -> Address<'a> {
-        Address::of_record(self.table.namespace(), id)
+    fn record<'a>(&self, id: &'a Identity) -> RowAddress<'a> {
+        RowAddress::of_record(self.table.namespace(), id)
     }
 
-    fn named<'a>(&self, kind: Kind, name: &'a str) -> Address<'a> {
-        Address::new(self.table.namespace(), kind, name.as_bytes())
+    fn named<'a>(&self, kind: Kind, name: &'a str) -> RowAddress<'a> {
+        RowAddress::new(self.table.namespace(), kind, name.as_bytes())
     }
 
     async fn handle<E: Confirmed + Sync>(

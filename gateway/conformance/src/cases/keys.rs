@@ -158,10 +158,10 @@ fn two_keys(t: &Trial<'_>, one: &str, other: &str) -> Finding {
     let first = t.attempt()?.keyed(t.key(one));
     let second = t.attempt()?.keyed(t.key(other));
     let (answer, another) = (t.send(&first)?, t.send(&second)?);
-    let created = (t.created(&first)?, t.created(&second)?);
+    let created @ (by_first, by_second) = (t.created(&first)?, t.created(&second)?);
     let saw = format!(
-        "one key {}, the other {}; created: {} and {}",
-        answer.status, another.status, created.0, created.1
+        "one key {}, the other {}; created: {by_first} and {by_second}",
+        answer.status, another.status
     );
     let both_refused = answer.is_refusal() && another.is_refusal() && created == (0, 0);
     expect(both_refused || created == (1, 1), saw)

@@ -111,10 +111,10 @@ impl Service {
     /// Mistakes that take one operation for another.
     fn mistake_name(&self, state: &State, name: &mut Name, asked: &ExampleRequest) {
         let (client, path, key) = name.clone();
-        let alike = |(own, record): &(&Name, &Record)| {
-            let (is_own, is_same) = (own.0 == client, record.is_for(asked));
-            let has_key = own.2 == key;
-            (self.mistakes("draft-new-key") && is_own && own.1 == path && is_same)
+        let alike = |((its_client, its_path, its_key), record): &(&Name, &Record)| {
+            let (is_own, is_same) = (*its_client == client, record.is_for(asked));
+            let has_key = *its_key == key;
+            (self.mistakes("draft-new-key") && is_own && *its_path == path && is_same)
                 || (self.mistakes("body-other-path") && is_own && has_key && is_same)
                 || (self.mistakes("tenants-same-request") && !is_own && has_key && is_same)
                 || (self.mistakes("tenants-other-request") && !is_own && has_key && !is_same)

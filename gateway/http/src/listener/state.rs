@@ -198,12 +198,12 @@ impl ConnectionState {
     /// minute close an HTTP/2 connection.
     pub(super) fn count_reset(&self, limit: usize) {
         const WINDOW: Duration = Duration::from_secs(60);
-        let mut resets = self.resets.lock();
-        if resets.0.elapsed() > WINDOW {
-            *resets = (Instant::now(), 0);
+        let (since, count) = &mut *self.resets.lock();
+        if since.elapsed() > WINDOW {
+            (*since, *count) = (Instant::now(), 0);
         }
-        resets.1 += 1;
-        if resets.1 > limit {
+        *count += 1;
+        if *count > limit {
             self.too_many_resets.notify_one();
         }
     }

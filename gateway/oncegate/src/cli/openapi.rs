@@ -65,7 +65,7 @@ pub(super) async fn run(openapi: Openapi) -> Result<(), Failure> {
             annotated.shared_responses
         ));
     }
-    let Counts { writes, shadow, .. } = count(&document, policy);
+    let GuardCoverage { writes, shadow, .. } = count(&document, policy);
     if shadow > 0 {
         print_stderr(format_args!(
             "note: {shadow} operations are in shadow mode, which changes no answer: they get only the key header"
@@ -93,14 +93,14 @@ fn invalid(file: &Path, error: &SyntaxError) -> Failure {
 
 /// The writing operations of a document, and how many of them have a guarded route.
 #[derive(Default)]
-struct Counts {
+struct GuardCoverage {
     writes: usize,
     enforced: usize,
     shadow: usize,
 }
 
-fn count(document: &Document, policy: &PolicySet) -> Counts {
-    let mut counts = Counts::default();
+fn count(document: &Document, policy: &PolicySet) -> GuardCoverage {
+    let mut counts = GuardCoverage::default();
     for operation in document.operations.iter().filter(|operation| operation.is_write()) {
         counts.writes += 1;
         match route_of(policy, operation).and_then(|route| Some(route.guard.as_ref()?.mode)) {
@@ -157,7 +157,7 @@ pub(super) fn compare(
         let (name, matcher) = (&route.operation, &route.matcher);
         writeln!(out, "warning: {file}: the route `{name}` ({matcher}) matches no operation")?;
     }
-    let Counts { writes, enforced, shadow } = count(document, policy);
+    let GuardCoverage { writes, enforced, shadow } = count(document, policy);
     let unguarded = writes - enforced - shadow;
     writeln!(
         out,

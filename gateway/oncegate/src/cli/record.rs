@@ -29,7 +29,7 @@ Examples:
       What such a file is good for.";
 
 #[derive(Args)]
-pub(super) struct Record {
+pub(super) struct RecordArguments {
     #[command(flatten)]
     admin: AdminClient,
     /// The file to write. It must not exist yet; only you can read it.
@@ -54,8 +54,8 @@ pub(super) struct Record {
     by: Option<String>,
 }
 
-pub(super) async fn run(record: Record) -> Result<(), Failure> {
-    let Record { admin, file, requests, bytes, time, bodies, operation, by } = record;
+pub(super) async fn run(record: RecordArguments) -> Result<(), Failure> {
+    let RecordArguments { admin, file, requests, bytes, time, bodies, operation, by } = record;
     let (by, seconds) = (operator_name(by)?, time.as_secs());
     let request = RecordingRequest { by, note: None, bodies, operation, requests, bytes, seconds };
     let mut out = create_private(&file)?;

@@ -23,11 +23,11 @@ pub(super) struct Shadow {
 #[derive(Subcommand)]
 enum ShadowCommand {
     /// Say for each route in shadow mode whether its policy may be enforced, and why.
-    Report(Report),
+    Report(ReportArguments),
 }
 
 #[derive(Args)]
-struct Report {
+struct ReportArguments {
     #[command(flatten)]
     admin: AdminClient,
     /// How far back, up to 744.

@@ -26,11 +26,11 @@ The steps of a move under traffic are in docs/operations/moving.md.";
 #[derive(Args)]
 pub(super) struct Store {
     #[command(subcommand)]
-    command: Command,
+    command: StoreCommand,
 }
 
 #[derive(Subcommand)]
-enum Command {
+enum StoreCommand {
     /// Copy records, ledger and policy history to another store. Run it again to continue or to catch up.
     #[command(after_help = EXAMPLES)]
     Copy(CopyStore),
@@ -77,8 +77,8 @@ struct Unmark {
 
 pub(super) async fn run(store: Store) -> Result<(), Failure> {
     match store.command {
-        Command::Copy(arguments) => copy(arguments).await,
-        Command::Unmark(arguments) => unmark(arguments).await,
+        StoreCommand::Copy(arguments) => copy(arguments).await,
+        StoreCommand::Unmark(arguments) => unmark(arguments).await,
     }
 }
 

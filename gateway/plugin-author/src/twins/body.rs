@@ -14,7 +14,7 @@ const FIELDS_MAX: usize = 32;
 
 /// Two bodies with one difference. The original may be written in another way than in the sample.
 #[derive(Clone, Debug)]
-pub(super) struct Pair {
+pub(super) struct BodyPair {
     pub(super) original: Vec<u8>,
     pub(super) twin: Vec<u8>,
 }
@@ -45,7 +45,7 @@ impl Format {
     }
 }
 
-pub(super) fn twins(request: &Request) -> Vec<(Change, Pair)> {
+pub(super) fn twins(request: &Request) -> Vec<(Change, BodyPair)> {
     match Format::of(request) {
         Format::Json => of_json(&request.body),
         Format::Form => of_form(&request.body),
@@ -54,7 +54,7 @@ pub(super) fn twins(request: &Request) -> Vec<(Change, Pair)> {
 }
 
 /// The same two bodies, with their difference after the first piece.
-pub(super) fn lengthened(request: &Request, pair: &Pair) -> Pair {
+pub(super) fn lengthened(request: &Request, pair: &BodyPair) -> BodyPair {
     let spaces = vec![b' '; PIECE_BYTES];
     let (at, padding) = match Format::of(request) {
         Format::Json => (0, spaces),
@@ -68,10 +68,10 @@ pub(super) fn lengthened(request: &Request, pair: &Pair) -> Pair {
         }
     };
     let padded = |body: &[u8]| [&body[..at], &padding, &body[at..]].concat();
-    Pair { original: padded(&pair.original), twin: padded(&pair.twin) }
+    BodyPair { original: padded(&pair.original), twin: padded(&pair.twin) }
 }
 
-fn of_json(body: &[u8]) -> Vec<(Change, Pair)> {
+fn of_json(body: &[u8]) -> Vec<(Change, BodyPair)> {
     let Ok(json) = serde_json::from_slice::<Value>(body) else { return Vec::new() };
     let original = json.to_string().into_bytes();
     let twin = |at: String| {
@@ -88,13 +88,13 @@ fn of_json(body: &[u8]) -> Vec<(Change, Pair)> {
         };
         Some((
             Change::Field(at),
-            Pair { original: original.clone(), twin: changed.to_string().into_bytes() },
+            BodyPair { original: original.clone(), twin: changed.to_string().into_bytes() },
         ))
     };
     spread(values(&json)).filter_map(twin).collect()
 }
 
-fn of_form(body: &[u8]) -> Vec<(Change, Pair)> {
+fn of_form(body: &[u8]) -> Vec<(Change, BodyPair)> {
     let fields: Vec<&[u8]> = body.split(|byte| *byte == b'&').collect();
     let twin = |at: usize| {
         let name_bytes = fields[at].iter().position(|byte| *byte == b'=')?;
@@ -102,13 +102,13 @@ fn of_form(body: &[u8]) -> Vec<(Change, Pair)> {
         let mut changed = fields.clone();
         changed[at] = &longer;
         let name = String::from_utf8_lossy(&longer[..name_bytes]).into_owned();
-        Some((Change::Field(name), Pair { original: body.to_vec(), twin: changed.join(&b'&') }))
+        Some((Change::Field(name), BodyPair { original: body.to_vec(), twin: changed.join(&b'&') }))
     };
     spread((0..fields.len()).collect()).filter_map(twin).collect()
 }
 
 /// Changes single letters and digits. In XML, those of tags stay as they are.
-fn of_text(body: &[u8], format: Format) -> Vec<(Change, Pair)> {
+fn of_text(body: &[u8], format: Format) -> Vec<(Change, BodyPair)> {
     let mut is_in_tag = false;
     let mut is_content = |byte: u8| {
         is_in_tag = format == Format::Markup && (byte == b'<' || is_in_tag && byte != b'>');
@@ -124,7 +124,7 @@ fn of_text(body: &[u8], format: Format) -> Vec<(Change, Pair)> {
     let twin = |(position, at): (Position, Option<&usize>)| {
         let mut twin = body.to_vec();
         twin[*at?] = next(body[*at?]);
-        Some((Change::BodyAt(position), Pair { original: body.to_vec(), twin }))
+        Some((Change::BodyAt(position), BodyPair { original: body.to_vec(), twin }))
     };
     positions.into_iter().filter_map(twin).collect()
 }
@@ -180,7 +180,7 @@ mod tests {
         ];
         for (media_type, body, expected) in cases {
             let request = request(media_type, body);
-            let pairs: Vec<Pair> = twins(&request).into_iter().map(|(_, pair)| pair).collect();
+            let pairs: Vec<BodyPair> = twins(&request).into_iter().map(|(_, pair)| pair).collect();
             let changed: Vec<_> =
                 pairs.iter().map(|pair| String::from_utf8_lossy(&pair.twin)).collect();
             assert_eq!(changed, expected);

@@ -1,12 +1,12 @@
 //! The canonical text of a number.
 
 /// A number of up to 15 bytes, and what follows it. A double holds every number with so few digits.
-pub(super) type Window = [u8; 16];
+pub(super) type NumberWindow = [u8; 16];
 
 /// The usual number is short and has no exponent. It only loses the zeros at the end of its fraction.
 /// Returns its length without and with them. `first` is the position of its first digit.
 #[inline(always)]
-pub(super) fn short(window: &Window, first: usize) -> Option<(usize, usize)> {
+pub(super) fn short(window: &NumberWindow, first: usize) -> Option<(usize, usize)> {
     let (is_below_one, mut end) = (window[first] == b'0', first + 1);
     while !is_below_one && window.get(end)?.is_ascii_digit() {
         end += 1;

@@ -21,12 +21,12 @@ const SHORT_ESCAPES: [(u8, u8); 7] = [
 ];
 
 /// The bytes in which [`short_length`] looks for a string.
-pub(super) type Window = [u8; 48];
+pub(super) type StringWindow = [u8; 48];
 
 /// The length of the string with which `window` begins, with its quotes. `None` if it is long, or has an
 /// escape or a control character.
 #[inline(always)]
-pub(super) fn short_length(window: &Window) -> Option<usize> {
+pub(super) fn short_length(window: &StringWindow) -> Option<usize> {
     let mut at = 1;
     loop {
         if let Some(plain) = first_special(word_at(window, at)?) {
@@ -121,7 +121,7 @@ pub(super) fn sort_key(name: &[u8]) -> u64 {
 
 /// The [`sort_key`] of a name that has this [`short_length`], if it begins with ASCII.
 #[inline(always)]
-pub(super) fn short_sort_key(window: &Window, length: usize) -> Option<u64> {
+pub(super) fn short_sort_key(window: &StringWindow, length: usize) -> Option<u64> {
     let (word, content) = (word_at(window, 1)?, length - 2);
     let key = if content < 8 { word & ((1 << (8 * content)) - 1) } else { word };
     (key & HIGH_BITS == 0).then_some(key.swap_bytes())

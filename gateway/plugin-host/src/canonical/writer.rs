@@ -254,7 +254,7 @@ impl<'a, const KEEPS: bool> Writer<'a, KEEPS> {
 
     /// The usual string, which is short and canonical already: the bytes from its start, and its length.
     #[inline(always)]
-    fn short_string(&self, start: usize) -> Option<(&'a string::Window, usize)> {
+    fn short_string(&self, start: usize) -> Option<(&'a string::StringWindow, usize)> {
         let window = self.text[start..].first_chunk().filter(|_| self.is_utf_8)?;
         Some((window, string::short_length(window)?))
     }

@@ -9,7 +9,7 @@ use oncegate_policy::routes::{Mode, Route};
 
 use crate::exchange::gateway::Gateway;
 use crate::rules::generation::Generation;
-use crate::telemetry::protection_watch::Finding;
+use crate::telemetry::protection_watch::UnprotectedRoute;
 
 const FALLEN_BACK: &str = "This route has fallen back from exactly once to at most once: its upstream \
     answered with a success and did not confirm the receipt. Repair the upstream. Then load the route \
@@ -52,7 +52,7 @@ pub(super) fn warnings(gateway: &Gateway, generation: &Generation) -> Vec<RouteW
     for (operation, _) in with_receipts(gateway, generation).into_iter().filter(|(_, is)| *is) {
         all.push(warning(operation, "receipts-distrusted", FALLEN_BACK));
     }
-    for Finding { operation, cause, detail } in
+    for UnprotectedRoute { operation, cause, detail } in
         gateway.protection_watch.check(&gateway.metrics, generation)
     {
         all.push(warning(&operation, cause.as_str(), &detail));

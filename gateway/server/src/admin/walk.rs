@@ -58,16 +58,16 @@ impl<'a> Walk<'a> {
     }
 }
 
-type Labelled = (Identity, Record, Option<Label>);
+type LabelledRecord = (Identity, Record, Option<Label>);
 
 /// Each record with its label. One that has gone meanwhile is left out.
 pub(super) async fn with_labels(
     gateway: &Gateway,
     records: Vec<(Identity, Record)>,
-) -> Result<Vec<Labelled>, Rejection> {
+) -> Result<Vec<LabelledRecord>, Rejection> {
     let reads = records.into_iter().map(|(identity, record)| with_label(gateway, identity, record));
     let reads = stream::iter(reads.collect::<Vec<_>>()).buffered(COMMANDS_AT_ONCE);
-    let found: Vec<Option<Labelled>> = reads.try_collect().await.map_err(failed)?;
+    let found: Vec<Option<LabelledRecord>> = reads.try_collect().await.map_err(failed)?;
     Ok(found.into_iter().flatten().collect())
 }
 
@@ -76,7 +76,7 @@ async fn with_label(
     gateway: &Gateway,
     identity: Identity,
     mut record: Record,
-) -> Result<Option<Labelled>, Error> {
+) -> Result<Option<LabelledRecord>, Error> {
     const READS_MAX: usize = 4;
     for _ in 0..READS_MAX {
         let label = label::of(&gateway.store, &identity, &record).await?;

@@ -86,14 +86,15 @@ struct Change {
 
 /// The removal of a guard that waits.
 struct Waiting {
-    removal: Removal,
+    removal: GuardRemoval,
     /// The routes that must stand unchanged.
     routes: Vec<Arc<Route>>,
     /// The end of the wait, by both clocks.
-    until: (Instant, SystemTime),
+    deadline: Instant,
+    until: SystemTime,
 }
 
-enum Removal {
+enum GuardRemoval {
     /// Nothing of the change is applied. It is kept, and not read again: by then a writer may have begun anew.
     WholeChange(Box<Change>),
     /// The change serves, with the guards that it must keep.
@@ -147,7 +148,7 @@ impl Reloader {
         let (mut retry_at, mut backoff) = (None, BACKOFF);
         let mut cause = Cause::Watcher;
         loop {
-            let waits_until = self.waiting.as_ref().map(|waiting| waiting.until.0);
+            let waits_until = self.waiting.as_ref().map(|waiting| waiting.deadline);
             let reply;
             (cause, reply) = tokio::select! {
                 () = stop.cancelled() => return,
@@ -297,7 +298,7 @@ impl Reloader {
 
     fn hold_back(&mut self, change: Change, kept: &KeptGuards) -> ReloadReport {
         let routes = change.generation.policy.routes.clone();
-        let (until, notes) = self.wait(Removal::WholeChange(Box::new(change)), routes, kept);
+        let (until, notes) = self.wait(GuardRemoval::WholeChange(Box::new(change)), routes, kept);
         let report = ReloadReport {
             at: SystemTime::now(),
             error: None,
@@ -313,36 +314,36 @@ impl Reloader {
     /// Begins the wait, or continues it. Returns its end, and the notes for the operator.
     fn wait(
         &mut self,
-        removal: Removal,
+        removal: GuardRemoval,
         routes: Vec<Arc<Route>>,
         kept: &KeptGuards,
     ) -> (SystemTime, Vec<String>) {
         // Other watched files, such as a key set, may be rewritten all the time.
-        let until = match self.waiting.take() {
-            Some(earlier) if earlier.routes == routes => earlier.until,
+        let (deadline, until) = match self.waiting.take() {
+            Some(earlier) if earlier.routes == routes => (earlier.deadline, earlier.until),
             Some(_) | None => (Instant::now() + REMOVAL_DELAY, SystemTime::now() + REMOVAL_DELAY),
         };
         let (what, rest) = match removal {
-            Removal::WholeChange(_) => ("change", ""),
-            Removal::KeptGuards { .. } => ("removal", " The rest of the change is applied."),
+            GuardRemoval::WholeChange(_) => ("change", ""),
+            GuardRemoval::KeptGuards { .. } => ("removal", " The rest of the change is applied."),
         };
-        self.waiting = Some(Waiting { removal, routes, until });
+        self.waiting = Some(Waiting { removal, routes, deadline, until });
         let mut notes = notes_on(kept, "would lose its guard");
         notes.push(format!(
             "The files may be half written, so this {what} waits until {}.{rest} To end the wait now, run `oncegate reload`",
-            format_time(until.1)
+            format_time(until)
         ));
         self.gateway.metrics.reloaded("held-back");
         tracing::warn!(why = notes.join("\n"), "the removal of a guard waits");
-        (until.1, notes)
+        (until, notes)
     }
 
     /// The routes have stood unchanged for [`REMOVAL_DELAY`].
     async fn end_wait(&mut self) {
         let Some(Waiting { removal, .. }) = self.waiting.take() else { return };
         match removal {
-            Removal::WholeChange(change) => drop(self.decide(*change, Cause::DelayOver).await),
-            Removal::KeptGuards { notes, guard_notes } => {
+            GuardRemoval::WholeChange(change) => drop(self.decide(*change, Cause::DelayOver).await),
+            GuardRemoval::KeptGuards { notes, guard_notes } => {
                 self.gateway.kept_guards.store(Arc::default());
                 log_notes(&guard_notes);
                 // A report of failing plugins must stay.
@@ -380,7 +381,8 @@ impl Reloader {
             notes.extend(guards.notes);
             None
         } else {
-            let removal = Removal::KeptGuards { notes: notes.clone(), guard_notes: guards.notes };
+            let removal =
+                GuardRemoval::KeptGuards { notes: notes.clone(), guard_notes: guards.notes };
             let (until, why) = self.wait(removal, generation.policy.routes.clone(), &kept);
             notes.extend(why);
             Some(until)
@@ -441,7 +443,7 @@ impl Reloader {
                     serving.number, good.number
                 );
                 // The change whose removal waits is no longer in force.
-                self.waiting.take_if(|it| matches!(it.removal, Removal::KeptGuards { .. }));
+                self.waiting.take_if(|it| matches!(it.removal, GuardRemoval::KeptGuards { .. }));
                 self.gateway.switch_to(good, kept);
                 self.gateway.fleet.membership.changed.notify_one();
                 tracing::error!(error, "new policies rolled back");

@@ -16,7 +16,7 @@ use oncegate_policy::definitions::{Protocol as HttpVersion, Upstream};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use self::idle::{Activity, ActivityBody};
+use self::idle::{ActivityBody, LastData};
 use super::execution::repeats;
 use super::execution::stage::{Buffered, Keyed, Unguarded};
 use super::execution::watched::UnprotectedWrite;
@@ -53,7 +53,7 @@ async fn stream(
     if websocket.is_some() {
         tunnel::set_upgrade_headers(&mut parts.headers);
     }
-    let activity = Activity::new();
+    let activity = LastData::new();
     let body = match (body.is_end_stream(), &mut watched) {
         (true, _) => body,
         (false, None) => Body::new(ActivityBody::new(body, activity.clone())),
@@ -247,12 +247,12 @@ pub(super) fn streamed_response(
     response: Response<ResponseBody>,
     upstream: &Upstream,
 ) -> Response<Body> {
-    streamed(response, Activity::new(), upstream.idle_timeout)
+    streamed(response, LastData::new(), upstream.idle_timeout)
 }
 
 fn streamed(
     response: Response<ResponseBody>,
-    activity: Activity,
+    activity: LastData,
     idle: Duration,
 ) -> Response<Body> {
     let (mut head, body) = response.into_parts();

@@ -190,7 +190,7 @@ fn up_to(limit: Duration) -> Duration {
 
 /// One entry of the upstream's ledger.
 #[derive(Clone, Debug)]
-struct Execution {
+struct LedgerEntry {
     key: usize,
     number: usize,
     fence: Option<u64>,
@@ -203,7 +203,7 @@ struct World {
     started: Instant,
     /// How far the store's clock has been advanced to follow tokio's.
     synced: Mutex<Duration>,
-    ledger: Mutex<Vec<Execution>>,
+    ledger: Mutex<Vec<LedgerEntry>>,
     event_log: Mutex<String>,
     faults_stopped: AtomicBool,
     proxy: Mutex<proxy::Proxy>,
@@ -252,7 +252,7 @@ impl World {
         result
     }
 
-    fn executions(&self, key: usize) -> Vec<Execution> {
+    fn executions(&self, key: usize) -> Vec<LedgerEntry> {
         self.ledger.lock().iter().filter(|run| run.key == key).cloned().collect()
     }
 }
@@ -447,7 +447,7 @@ async fn upstream(world: Arc<World>, mut pipe: DuplexStream) {
     let number = {
         let mut ledger = world.ledger.lock();
         let number = ledger.len() + 1;
-        ledger.push(Execution { key, number, fence });
+        ledger.push(LedgerEntry { key, number, fence });
         number
     };
     world.log(format_args!("upstream: key {key}: execution {number}, fence {fence:?}"));
@@ -719,8 +719,8 @@ async fn simulate(fixture: &Arc<Fixture>, world: &Arc<World>) -> Result<(), Stri
 
 fn check_key(
     key: usize,
-    before: &[Execution],
-    after: &[Execution],
+    before: &[LedgerEntry],
+    after: &[LedgerEntry],
     received: &[(String, String)],
     (outcome, body): (&str, &str),
 ) -> Result<(), String> {
@@ -736,13 +736,13 @@ fn check_key(
             return Err(format!("key {key}: executions share a fence, or have none: {after:?}"));
         }
     }
-    let whole = |run: &Execution| match STREAMS.contains(&route_of(key)) {
+    let whole = |run: &LedgerEntry| match STREAMS.contains(&route_of(key)) {
         true => events(run.number, EVENTS).collect(),
         false => format!("run {}", run.number),
     };
     let ran = |body: &str| after.iter().any(|run| whole(run) == body);
     for (outcome, body) in received {
-        let begins_with = |run: &Execution| whole(run).starts_with(body.as_str());
+        let begins_with = |run: &LedgerEntry| whole(run).starts_with(body.as_str());
         if outcome == "broken" && !after.iter().any(begins_with) {
             return Err(format!("key {key}: {body:?} is not the beginning of a stream"));
         }

@@ -69,7 +69,7 @@ pub(super) fn begin(
             permit.renewing(pin!(pump(context, &own, body, is_close_delimited, writer))).await;
         running.settle(permit, keyed, own, ending).await;
     }));
-    let body = join::body_of(&head.headers, join::Source::Local(reader));
+    let body = join::body_of(&head.headers, join::StreamSource::Local(reader));
     let content = ReplyContent::Answer(Box::new(head), body);
     let reply = respond::fresh(Recorded { context, outcome, content, kept_for, may_be_found });
     Reply { late_outcome: Some(late_outcome), ..reply }

@@ -19,7 +19,7 @@ use oncegate_store::internal::metadata_names::MEMBER_LIST;
 use tokio::sync::{Mutex, Notify};
 use tokio_util::sync::CancellationToken;
 
-use self::compare::Difference;
+use self::compare::FleetDifference;
 use self::differences::{Differences, profile_name};
 use self::member_list::{Member, MemberList, MemberState, SilenceWatch};
 use self::profile::Profile;
@@ -52,7 +52,7 @@ pub(crate) struct Membership {
     pub(crate) changed: Notify,
     /// The latest write of an earlier release, until the member list has it.
     trace: parking_lot::Mutex<Option<u64>>,
-    state: Mutex<State>,
+    state: Mutex<MembershipState>,
 }
 
 /// The member list at one time, and what follows from it.
@@ -60,7 +60,7 @@ pub(crate) struct Membership {
 pub(crate) struct FleetSnapshot {
     pub(crate) member_list: MemberList,
     /// The dangerous ones come first.
-    pub(crate) differences: Vec<Difference>,
+    pub(crate) differences: Vec<FleetDifference>,
     pub(crate) view: FleetView,
 }
 
@@ -75,7 +75,7 @@ pub(crate) struct FleetView {
 }
 
 #[derive(Default)]
-struct State {
+struct MembershipState {
     own: Member,
     wait_replicas: usize,
     profile: Option<OwnProfile>,
@@ -101,7 +101,11 @@ impl Membership {
             every: EVERY_MIN,
             ..Member::default()
         };
-        let state = State { own, wait_replicas: settings.store.wait_replicas, ..State::default() };
+        let state = MembershipState {
+            own,
+            wait_replicas: settings.store.wait_replicas,
+            ..MembershipState::default()
+        };
         let (snapshot, changed, trace) = Default::default();
         Self { handle, snapshot, changed, trace, state: Mutex::new(state) }
     }
@@ -182,7 +186,7 @@ impl Membership {
     }
 }
 
-impl State {
+impl MembershipState {
     /// Writes this gateway's entry, and returns the member list with it.
     async fn write(&mut self, handle: &Handle, trace: Option<u64>) -> Result<MemberList, Error> {
         self.describe_policy(handle).await;

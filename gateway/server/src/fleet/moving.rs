@@ -24,9 +24,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 
-use self::lock::Lock;
+use self::lock::MoveLock;
 use self::marks::Marks;
-use self::pass::{Pass, Totals};
+use self::pass::{MoveTotals, Pass};
 use self::side::refuse;
 pub use self::side::{Progress, Refused, Side};
 use crate::records::mark::{LEASE, Mark, Stage};
@@ -81,7 +81,7 @@ pub async fn copy(
             ahead.as_secs()
         );
     }
-    let lock = Lock::take(target, progress).await?;
+    let lock = MoveLock::take(target, progress).await?;
     lock.hold(Run { source, target, lock: &lock, options, progress }.copy()).await
 }
 
@@ -90,7 +90,7 @@ pub async fn copy(
 /// Without `force`, this only cancels a move whose target was never open.
 pub async fn unmark(side: &Side, force: bool, progress: &dyn Fn(Progress)) -> Result<bool> {
     side.time().await?;
-    let lock = Lock::take(side, progress).await?;
+    let lock = MoveLock::take(side, progress).await?;
     let unmarking = async {
         let mut marks = Marks::read(side).await?;
         let risk = marks.first().and_then(|Mark { stage, other, .. }| {
@@ -121,7 +121,7 @@ pub async fn unmark(side: &Side, force: bool, progress: &dyn Fn(Progress)) -> Re
 struct Run<'a> {
     source: &'a Side,
     target: &'a Side,
-    lock: &'a Lock<'a>,
+    lock: &'a MoveLock<'a>,
     options: CopyOptions,
     progress: &'a dyn Fn(Progress),
 }
@@ -140,7 +140,7 @@ impl Run<'_> {
         self.check_source(&from, &to).await?;
         let mark = self.claim_target(&from, &mut to).await?;
         let pass = Pass { source, target, lock: self.lock, progress: self.progress };
-        let mut totals = Totals::default();
+        let mut totals = MoveTotals::default();
         // The last pass then has little to write, which keeps the pause short.
         if !options.moves || (source.is_shared && from.first().is_none()) {
             pass.run(&mut totals, Duration::ZERO).await?;
@@ -159,7 +159,7 @@ impl Run<'_> {
                 source.is_shared.then(|| began.elapsed())
             }
         };
-        let Totals { records, written, removed, running } = totals;
+        let MoveTotals { records, written, removed, running } = totals;
         Ok(Some(Copied { records, written, removed, running: running.len(), paused }))
     }
 
@@ -299,7 +299,7 @@ impl Run<'_> {
     async fn hand_over(
         &self,
         pass: &Pass<'_>,
-        totals: &mut Totals,
+        totals: &mut MoveTotals,
         moving: Mark,
         from: &mut Marks<'_>,
         to: &mut Marks<'_>,

@@ -34,21 +34,21 @@ const KEPT: Duration = Duration::from_secs(400 * 86_400);
 
 /// The times of one operation, in microseconds since 1970.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Finding {
+struct FailureTimes {
     /// When a success came without a receipt.
     failed: u64,
     /// When the route was loaded without `receipts` after that.
     reset: u64,
 }
 
-impl Finding {
+impl FailureTimes {
     /// `None` while the route has fallen back.
     fn trusted_since(self) -> Option<Timestamp> {
         (self.failed <= self.reset).then_some(Timestamp(self.reset))
     }
 }
 
-type Findings = BTreeMap<String, Finding>;
+type Findings = BTreeMap<String, FailureTimes>;
 
 /// This gateway's copy of the findings.
 pub(crate) struct ReceiptTrust {
@@ -185,7 +185,7 @@ impl ReceiptTrust {
     /// What a value that cannot be read may have said. It is recorded here, so that it replaces that value.
     fn all_failed(&self) -> Findings {
         let generation = self.handle.generation.load();
-        let failed = Finding { failed: clock::now().0, reset: 0 };
+        let failed = FailureTimes { failed: clock::now().0, reset: 0 };
         let all =
             with_receipts(&generation.policy).map(|route| (route.operation.to_string(), failed));
         merge(&mut self.lock(), &all.collect());
@@ -215,8 +215,10 @@ fn is_after(fence: Fence, time: Option<Timestamp>) -> bool {
 fn merge(into: &mut Findings, other: &Findings) {
     for (operation, theirs) in other {
         let ours = into.entry(operation.clone()).or_default();
-        *ours =
-            Finding { failed: ours.failed.max(theirs.failed), reset: ours.reset.max(theirs.reset) };
+        *ours = FailureTimes {
+            failed: ours.failed.max(theirs.failed),
+            reset: ours.reset.max(theirs.reset),
+        };
     }
 }
 
@@ -238,7 +240,8 @@ mod tests {
 
     #[test]
     fn the_later_of_a_failure_and_a_reset_counts_in_any_order() {
-        let of = |failed, reset| Findings::from([("pay".to_owned(), Finding { failed, reset })]);
+        let of =
+            |failed, reset| Findings::from([("pay".to_owned(), FailureTimes { failed, reset })]);
         for (one, other, trusted) in [
             (of(5, 0), Findings::new(), None),
             (of(5, 0), of(5, 7), Some(Timestamp(7))),

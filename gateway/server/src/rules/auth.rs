@@ -39,11 +39,11 @@ pub(crate) struct Authenticated {
 
 pub(crate) struct Authenticator {
     rule: definitions::Authenticator,
-    check: Verifier,
+    check: CallerCheck,
     ignored_claim: IgnoredClaim,
 }
 
-enum Check {
+enum CallerCheck {
     Jwt(jwt::Tokens),
     ApiKey(api_keys::ApiKeys),
     ClientCertificate,
@@ -54,10 +54,12 @@ impl Authenticator {
     /// Reads its files. The error completes a sentence that begins with the authenticator's name.
     pub(crate) async fn load(rule: &definitions::Authenticator) -> Result<Self, String> {
         let check = match &rule.proof {
-            AuthMethod::Jwt(jwt) => Check::Jwt(jwt::Tokens::load(jwt).await?),
-            AuthMethod::ApiKey(keys) => Check::ApiKey(api_keys::ApiKeys::load(keys).await?),
-            AuthMethod::ClientCertificate(CertificateName::Subject) => Check::ClientCertificate,
-            AuthMethod::Forward(forward) => Check::Forward(forward.clone()),
+            AuthMethod::Jwt(jwt) => CallerCheck::Jwt(jwt::Tokens::load(jwt).await?),
+            AuthMethod::ApiKey(keys) => CallerCheck::ApiKey(api_keys::ApiKeys::load(keys).await?),
+            AuthMethod::ClientCertificate(CertificateName::Subject) => {
+                CallerCheck::ClientCertificate
+            }
+            AuthMethod::Forward(forward) => CallerCheck::Forward(forward.clone()),
         };
         Ok(Self { rule: rule.clone(), check, ignored_claim: IgnoredClaim::default() })
     }
@@ -65,7 +67,8 @@ impl Authenticator {
     /// Takes over the key set that the previous generation fetched, so that a reload does not depend on
     /// the issuer.
     pub(crate) fn inherit_cache(&mut self, earlier: &Self) {
-        if let (Check::Jwt(tokens), Check::Jwt(before)) = (&mut self.check, &earlier.check)
+        if let (CallerCheck::Jwt(tokens), CallerCheck::Jwt(before)) =
+            (&mut self.check, &earlier.check)
             && self.rule.proof == earlier.rule.proof
         {
             tokens.inherit_cache(before);
@@ -116,16 +119,16 @@ impl Authenticator {
         client: Option<&UpstreamClient>,
     ) -> Result<Authenticated, Problem> {
         let (principal, document) = match &self.check {
-            Check::Jwt(tokens) => {
+            CallerCheck::Jwt(tokens) => {
                 let (principal, claims) = tokens.verify(&parts.headers, client).await?;
                 if self.rule.tenant.is_none() {
                     self.ignored_claim.observe(&self.rule.name, &claims);
                 }
                 (principal, claims)
             }
-            Check::ApiKey(keys) => (keys.principal(&parts.headers)?, Value::Null),
-            Check::ClientCertificate => (subject(parts)?, Value::Null),
-            Check::Forward(forward) => forward::ask(forward, parts, client).await?,
+            CallerCheck::ApiKey(keys) => (keys.principal(&parts.headers)?, Value::Null),
+            CallerCheck::ClientCertificate => (subject(parts)?, Value::Null),
+            CallerCheck::Forward(forward) => forward::ask(forward, parts, client).await?,
         };
         Ok(Authenticated { principal, tenant: Tenant::read(self.rule.tenant_fields(), &document) })
     }

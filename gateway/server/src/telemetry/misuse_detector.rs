@@ -19,7 +19,7 @@ use oncegate_policy::routes::Route;
 use parking_lot::Mutex;
 
 use self::executions::RecentExecutions;
-pub(crate) use self::executions::{Execution, RecordDigests, RetryCause};
+pub(crate) use self::executions::{ExecutedWrite, RecordDigests, RetryCause};
 use self::report::{MissedRetries, MissedRetry};
 pub(crate) use self::write::{BodyHasher, WriteHead, WriteKeys, body_digest, digest_of};
 
@@ -55,13 +55,12 @@ struct RecentRequest {
 
 impl MisuseDetector {
     /// Remembers a write that may have run. If it is a missed retry, reports it and returns the cause.
-    /// `target` is its method and path.
     pub(crate) fn executed(
         &self,
         route: &Route,
-        target: (&Method, &str),
+        (method, path): (&Method, &str),
         keys: &WriteKeys,
-        execution: Execution,
+        execution: ExecutedWrite,
     ) -> Option<RetryCause> {
         let (now, mut found) = (Instant::now(), None);
         for key in keys.iter() {
@@ -70,7 +69,7 @@ impl MisuseDetector {
         }
         let (cause, header) = found?;
         self.missed_retries
-            .add(&MissedRetry { route, cause, target, keys, header }, SystemTime::now());
+            .add(&MissedRetry { route, cause, method, path, keys, header }, SystemTime::now());
         Some(cause)
     }
 

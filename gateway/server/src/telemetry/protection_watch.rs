@@ -25,7 +25,7 @@ pub(crate) const CHECK_EVERY: Duration = Duration::from_secs(1);
 const UNLISTED: &str = "unlisted";
 
 /// A route that protects nothing.
-pub(crate) struct Finding {
+pub(crate) struct UnprotectedRoute {
     pub(crate) operation: String,
     /// The most frequent cause.
     pub(crate) cause: Miss,
@@ -49,7 +49,11 @@ struct Period {
 
 impl ProtectionWatch {
     /// Returns all findings, and logs those that are new.
-    pub(crate) fn check(&self, metrics: &Metrics, generation: &Generation) -> Vec<Finding> {
+    pub(crate) fn check(
+        &self,
+        metrics: &Metrics,
+        generation: &Generation,
+    ) -> Vec<UnprotectedRoute> {
         let mut period = self.0.lock();
         let now = metrics.writes_by_operation();
         match period.generation {
@@ -66,9 +70,9 @@ impl ProtectionWatch {
             let before = period.before.get(name).copied().unwrap_or_default();
             finding_of(&generation.policy, route, now.get(name)?.since(&before))
         };
-        let findings: Vec<Finding> =
+        let findings: Vec<UnprotectedRoute> =
             generation.policy.routes.iter().filter_map(|route| finding(route)).collect();
-        for Finding { operation, cause, detail } in &findings {
+        for UnprotectedRoute { operation, cause, detail } in &findings {
             if period.logged.insert(operation.clone()) {
                 tracing::warn!(%operation, cause = cause.as_str(), "{detail}");
             }
@@ -104,7 +108,7 @@ pub(crate) fn miss_for(
     }
 }
 
-fn finding_of(policy: &PolicySet, route: &Route, writes: Writes) -> Option<Finding> {
+fn finding_of(policy: &PolicySet, route: &Route, writes: Writes) -> Option<UnprotectedRoute> {
     let guard = route.guard.as_ref().filter(|guard| guard.mode == Mode::Enforce)?;
     let missed: u64 = writes.missed.iter().sum();
     if writes.protected > 0 || missed < MISSED_WRITES_MIN {
@@ -113,7 +117,7 @@ fn finding_of(policy: &PolicySet, route: &Route, writes: Writes) -> Option<Findi
     let cause = Miss::ALL.into_iter().max_by_key(|cause| writes.missed[*cause as usize])?;
     let advice = advice(cause, policy, (route, guard), &writes);
     let detail = format!("This route has protected none of its last {missed} writes. {advice}");
-    Some(Finding { operation: route.operation.to_string(), cause, detail })
+    Some(UnprotectedRoute { operation: route.operation.to_string(), cause, detail })
 }
 
 fn advice(

@@ -46,12 +46,12 @@ struct Call {
     reply: oneshot::Sender<Result<Seen, Failure>>,
 }
 
-pub(super) struct Queue {
+pub(super) struct CallQueue {
     access: Access,
     calls: mpsc::Sender<Call>,
 }
 
-impl Queue {
+impl CallQueue {
     /// Also returns the task that serves it.
     pub(super) fn new(
         access: Access,

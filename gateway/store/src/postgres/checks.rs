@@ -43,7 +43,7 @@ FROM (SELECT to_regclass('oncegate_store')::oid AS t, to_regproc('oncegate_write
 
 /// What the operator accepts or declares.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Requirements {
+pub(super) struct ServerRequirements {
     /// The server may lose commits in a crash.
     pub(super) allow_volatile: bool,
     /// The service keeps every commit in a crash or a failover, by other means than `fsync` and a standby.
@@ -138,7 +138,7 @@ impl Facts {
     }
 
     /// Returns the reason why the server cannot be used. The table and its function may be missing.
-    pub(super) fn check(&self, requirements: Requirements) -> Result<(), String> {
+    pub(super) fn check(&self, requirements: ServerRequirements) -> Result<(), String> {
         if self.version < VERSION_MIN {
             let [found, needed] = [self.version, VERSION_MIN].map(|version| version / 10_000);
             return Err(format!("PostgreSQL has version {found}; {needed} or later is needed"));
@@ -167,7 +167,7 @@ impl Facts {
     /// For the operator. `was_synchronous` is whether commits have waited for a standby before.
     pub(super) fn warnings(
         &self,
-        requirements: Requirements,
+        requirements: ServerRequirements,
         was_synchronous: bool,
     ) -> Vec<String> {
         let mut warnings = Vec::from_iter(self.loses_commits(requirements));
@@ -214,7 +214,7 @@ impl Facts {
     }
 
     /// What a confirmed write survives, for the log.
-    pub(super) fn durability(&self, requirements: Requirements) -> &'static str {
+    pub(super) fn durability(&self, requirements: ServerRequirements) -> &'static str {
         match self.session.synchronous_commit.as_str() {
             _ if self.loses_commits(requirements).is_some() => "a crash can lose commits",
             _ if !self.has_fsync => "commits are declared to survive a crash (store.durable)",
@@ -239,7 +239,7 @@ impl Facts {
 
     /// Names the setting that loses commits, and its remedy. A durable service can do without `fsync`, but it
     /// cannot keep what is not yet in the log, or never will be.
-    fn loses_commits(&self, requirements: Requirements) -> Option<String> {
+    fn loses_commits(&self, requirements: ServerRequirements) -> Option<String> {
         let (cause, remedy) = if self.is_table_logged == Some(false) {
             ("an unlogged table", "run ALTER TABLE oncegate_store SET LOGGED")
         } else if !self.has_fsync && !requirements.durable {

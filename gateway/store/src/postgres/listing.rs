@@ -7,7 +7,7 @@ use oncegate_core::{Identity, hex, unhex};
 use tokio_postgres::types::Type;
 
 use super::connection::{Access, Parameter, column};
-use super::row::{Address, Key, Kind};
+use super::row::{Key, Kind, RowAddress};
 use super::table::Table;
 use crate::listing::{Bounds, Listing};
 use crate::record::StoredRecord;
@@ -84,7 +84,7 @@ pub(super) async fn list(
         for chunk in step.chunks(READ_STEP) {
             let mut reads = Vec::new();
             for (key, name) in chunk {
-                reads.push(table.read(Address { key: *key, family: Kind::Record, name }));
+                reads.push(table.read(RowAddress { key: *key, family: Kind::Record, name }));
             }
             for ((key, name), seen) in chunk.iter().zip(try_join_all(reads).await?) {
                 if records.len() >= bounds.limit {
@@ -115,7 +115,7 @@ pub(super) async fn export(
     let (statements, mut records) = (&table.statements, Vec::with_capacity(ids.len()));
     for ids in ids.chunks(NAMES_STEP) {
         let keys: Vec<Key> =
-            ids.iter().map(|id| Address::of_record(table.namespace(), id).key).collect();
+            ids.iter().map(|id| RowAddress::of_record(table.namespace(), id).key).collect();
         let lease = statements.pool.lease(Access::Read).await?;
         let found = statements.read(lease, STEP_TIMEOUT, &keys, extent.bytes_max()).await?;
         records.extend(keys.iter().map(|key| {

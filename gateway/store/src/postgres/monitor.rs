@@ -13,7 +13,7 @@ use oncegate_postgres::internal::{Database, Server};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::checks::{Facts, Requirements};
+use super::checks::{Facts, ServerRequirements};
 use super::clock::DatabaseClock;
 use super::connection::Failure;
 use super::discovery::{Candidate, Lineage, OwnWrites, Survey, Timelines, connect};
@@ -30,7 +30,7 @@ const SURVEY_EVERY: Duration = Duration::from_secs(5);
 pub(super) struct Monitor {
     /// Its timeout is that of a login, and of a check.
     pub(super) database: Database,
-    pub(super) requirements: Requirements,
+    pub(super) requirements: ServerRequirements,
     pub(super) schema: Schema,
     pub(super) pool: Arc<Pool>,
     pub(super) clock: Arc<DatabaseClock>,

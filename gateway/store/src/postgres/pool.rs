@@ -28,12 +28,12 @@ const OVERDUE: &str = "PostgreSQL has not answered a write in time; further writ
 pub(super) struct Pool {
     /// `store.timeout`
     pub(super) timeout: Duration,
-    state: watch::Sender<State>,
+    state: watch::Sender<PoolState>,
     /// Asks the monitor to check the server now.
     suspicion: Arc<Notify>,
 }
 
-enum State {
+enum PoolState {
     Starting,
     Connected { link: Arc<Link>, warnings: Vec<String> },
     Failed(String),
@@ -66,7 +66,7 @@ pub(super) struct Lease {
 
 impl Pool {
     pub(super) fn new(timeout: Duration) -> Self {
-        Self { timeout, state: watch::Sender::new(State::Starting), suspicion: Arc::default() }
+        Self { timeout, state: watch::Sender::new(PoolState::Starting), suspicion: Arc::default() }
     }
 
     /// A link without connections, which is not in use yet.
@@ -85,36 +85,36 @@ impl Pool {
     }
 
     pub(super) fn set_connected(&self, link: &Arc<Link>, warnings: Vec<String>) {
-        self.replace(State::Connected { link: Arc::clone(link), warnings });
+        self.replace(PoolState::Connected { link: Arc::clone(link), warnings });
     }
 
     pub(super) fn set_failed(&self, problem: String) {
-        self.replace(State::Failed(problem));
+        self.replace(PoolState::Failed(problem));
     }
 
     pub(super) fn close(&self) {
-        self.replace(State::Closed);
+        self.replace(PoolState::Closed);
     }
 
-    fn replace(&self, new: State) {
+    fn replace(&self, new: PoolState) {
         self.state.send_modify(|state| match (&*state, &new) {
-            (State::Closed, _) => {}
-            (State::Connected { link: old, .. }, State::Connected { link, .. })
+            (PoolState::Closed, _) => {}
+            (PoolState::Connected { link: old, .. }, PoolState::Connected { link, .. })
                 if Arc::ptr_eq(old, link) =>
             {
                 *state = new;
             }
-            (State::Connected { link, .. }, _) => {
+            (PoolState::Connected { link, .. }, _) => {
                 link.end();
                 *state = new;
             }
-            (State::Starting | State::Failed(_), _) => *state = new,
+            (PoolState::Starting | PoolState::Failed(_), _) => *state = new,
         });
     }
 
     /// Returns when the first attempt to connect has ended.
     pub(super) async fn until_started(&self) {
-        drop(self.state.subscribe().wait_for(|state| !matches!(state, State::Starting)).await);
+        drop(self.state.subscribe().wait_for(|state| !matches!(state, PoolState::Starting)).await);
     }
 
     pub(super) async fn until_suspicion(&self) {
@@ -123,8 +123,8 @@ impl Pool {
 
     pub(super) fn health(&self) -> Health {
         let (link, warnings) = match &*self.state.borrow() {
-            State::Connected { link, warnings } => (Arc::clone(link), warnings.clone()),
-            other @ (State::Starting | State::Failed(_) | State::Closed) => {
+            PoolState::Connected { link, warnings } => (Arc::clone(link), warnings.clone()),
+            other @ (PoolState::Starting | PoolState::Failed(_) | PoolState::Closed) => {
                 return Health::bad(other.problem());
             }
         };
@@ -137,8 +137,8 @@ impl Pool {
     /// The link, if it takes such a statement now.
     pub(super) fn admit(&self, access: Access) -> Result<Arc<Link>, Failure> {
         match &*self.state.borrow() {
-            State::Connected { link, .. } => link.admit(access).map(|()| Arc::clone(link)),
-            other @ (State::Starting | State::Failed(_) | State::Closed) => {
+            PoolState::Connected { link, .. } => link.admit(access).map(|()| Arc::clone(link)),
+            other @ (PoolState::Starting | PoolState::Failed(_) | PoolState::Closed) => {
                 Err(Failure::unavailable(other.problem()))
             }
         }
@@ -151,7 +151,7 @@ impl Pool {
     }
 }
 
-impl State {
+impl PoolState {
     fn problem(&self) -> &str {
         match self {
             Self::Starting => "not connected to PostgreSQL yet",

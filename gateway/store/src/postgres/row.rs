@@ -63,14 +63,14 @@ impl Kind {
 
 /// Which row a call is about.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Address<'a> {
+pub(super) struct RowAddress<'a> {
     pub(super) key: Key,
     /// [`Kind::Record`] for all records.
     pub(super) family: Kind,
     pub(super) name: &'a [u8],
 }
 
-impl<'a> Address<'a> {
+impl<'a> RowAddress<'a> {
     pub(super) fn new(namespace: &str, family: Kind, name: &'a [u8]) -> Self {
         let digest = Sha256::new()
             .chain_update((namespace.len() as u64).to_be_bytes())

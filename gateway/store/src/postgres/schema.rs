@@ -51,11 +51,11 @@ pub(super) struct Schema {
     creation: TableCreation,
     /// For one statement.
     limit: Duration,
-    state: Mutex<State>,
+    state: Mutex<TableState>,
 }
 
 #[derive(Default)]
-struct State {
+struct TableState {
     /// The schema in which the table was seen last.
     seen_in: Option<String>,
     missing: Option<MissingSql>,
@@ -97,7 +97,7 @@ impl Schema {
         if let Some(missing) = self.missing(&facts, seen_in.is_some())? {
             facts = self.create(connection, &facts, missing).await?;
         }
-        *self.state() = State { seen_in: facts.session.schema.clone(), missing: None };
+        *self.state() = TableState { seen_in: facts.session.schema.clone(), missing: None };
         Ok(facts)
     }
 
@@ -180,7 +180,7 @@ impl Schema {
         Ok(schemas)
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, TableState> {
         self.state.lock()
     }
 }

@@ -11,7 +11,7 @@ use tokio_postgres::types::Type;
 
 use super::connection::{Access, Parameter, column, unexpected};
 use super::records;
-use super::row::{Address, Kind, minute};
+use super::row::{Kind, RowAddress, minute};
 use super::table::{NO_DEADLINE, Table};
 use crate::Error;
 use crate::backoff::with_jitter;
@@ -84,7 +84,7 @@ async fn step(table: &Table) -> Result<i64, Error> {
     for names in column::<Vec<Vec<u8>>>(row, 1)?.chunks(MARKERS_STEP) {
         let mut changes = Vec::new();
         for name in names {
-            let address = Address::new(namespace, Kind::Record, name);
+            let address = RowAddress::new(namespace, Kind::Record, name);
             changes.push(table.change(address, NO_DEADLINE, records::expire));
         }
         try_join_all(changes).await?;

@@ -12,9 +12,9 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::batch::{Queue, Seen};
+use super::batch::{CallQueue, Seen};
 use super::connection::{Access, Failure};
-use super::row::{Address, Content, Key, Kind, Row, WRITE_DELAY_MAX};
+use super::row::{Content, Key, Kind, Row, RowAddress, WRITE_DELAY_MAX};
 use super::statements::{Statements, Write};
 use crate::{Certainty, Error, ErrorKind};
 
@@ -29,8 +29,8 @@ pub(super) type Decision<T> = (Option<Content>, T);
 
 pub(super) struct Table {
     pub(super) statements: Arc<Statements>,
-    reads: Queue,
-    writes: Queue,
+    reads: CallQueue,
+    writes: CallQueue,
     guesses: Mutex<Guesses>,
 }
 
@@ -44,7 +44,7 @@ struct Guesses {
 impl Table {
     pub(super) fn start(statements: Arc<Statements>, tasks: &mut JoinSet<()>) -> Self {
         let [reads, writes] = [Access::Read, Access::Write].map(|access| {
-            let (queue, task) = Queue::new(access, Arc::clone(&statements));
+            let (queue, task) = CallQueue::new(access, Arc::clone(&statements));
             tasks.spawn(task);
             queue
         });
@@ -55,7 +55,7 @@ impl Table {
         &self.statements.namespace
     }
 
-    pub(super) async fn read(&self, address: Address<'_>) -> Result<Seen, Error> {
+    pub(super) async fn read(&self, address: RowAddress<'_>) -> Result<Seen, Error> {
         let deadline = Instant::now() + self.statements.pool.timeout;
         let seen = self.reads.call(address.key, None, false, deadline).await?;
         if address.family != Kind::Record {
@@ -68,7 +68,7 @@ impl Table {
     /// is written after `not_after`.
     pub(super) async fn change<T>(
         &self,
-        address: Address<'_>,
+        address: RowAddress<'_>,
         not_after: Timestamp,
         decide: impl Fn(Timestamp, &Row) -> Decision<T>,
     ) -> Result<T, Error> {

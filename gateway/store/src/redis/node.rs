@@ -68,7 +68,7 @@ const RETRY_EVERY: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 struct ConnectionSet {
     /// The first one also serves callers on other runtimes.
-    connections: Vec<Connection>,
+    connections: Vec<OpenConnection>,
     /// Numbers this set, so that a late failure does not drop its successor.
     number: u64,
     address: Address,
@@ -76,7 +76,7 @@ struct ConnectionSet {
 
 /// One connection.
 #[derive(Debug)]
-struct Connection {
+struct OpenConnection {
     /// The runtime that drives the connection and whose calls use it.
     runtime: Id,
     connection: MultiplexedConnection,
@@ -403,7 +403,7 @@ impl ConnectionHandle {
         Box::pin(async { self.multiplexed().send_packed_command(&command.alone()).await }).await
     }
 
-    fn connection(&self) -> &Connection {
+    fn connection(&self) -> &OpenConnection {
         &self.set.connections[self.index]
     }
 
@@ -564,7 +564,7 @@ impl Supervisor {
         let connecting = runtimes.clone().map(|runtime| self.connect_on(runtime, &address));
         let connections = try_join_all(connecting).await?;
         let runtimes: Vec<Handle> = runtimes.cloned().collect();
-        let (mut connections, drivers): (Vec<Connection>, Vec<Driver>) =
+        let (mut connections, drivers): (Vec<OpenConnection>, Vec<Driver>) =
             connections.into_iter().unzip();
         let mut connection = connections[0].connection.clone();
         let preparing = self.prepare(&mut connection, &address);
@@ -589,14 +589,14 @@ impl Supervisor {
         &self,
         runtime: &Handle,
         address: &Address,
-    ) -> Result<(Connection, Driver), String> {
+    ) -> Result<(OpenConnection, Driver), String> {
         let (server, address, id) = (Arc::clone(&self.server), address.clone(), runtime.id());
         let connecting = runtime.spawn(async move {
             let read_counter = ReadCounter::default();
             let (connection, driver) =
                 connect(&server, &address, &server.login, &read_counter).await?;
             Ok((
-                Connection {
+                OpenConnection {
                     runtime: id,
                     connection,
                     batcher: None,
@@ -807,7 +807,7 @@ mod tests {
             may_read_config: true,
         };
         let runtime = Handle::current().id();
-        let connections = vec![Connection {
+        let connections = vec![OpenConnection {
             runtime,
             connection,
             batcher: None,

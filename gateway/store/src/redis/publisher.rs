@@ -22,11 +22,11 @@ use crate::{Certainty, Error, ErrorKind};
 /// The connection for `PUBLISH`, shared by all runtimes.
 #[derive(Debug, Default)]
 pub(super) struct Publisher {
-    link: Mutex<Option<Arc<Link>>>,
+    link: Mutex<Option<Arc<PublishingLink>>>,
 }
 
 #[derive(Debug)]
-struct Link {
+struct PublishingLink {
     connection: MultiplexedConnection,
     driver: Driver,
     primary: Primary,
@@ -72,7 +72,11 @@ impl Publisher {
     }
 
     /// The open connection, or a new one.
-    async fn link(&self, router: &Router, server: &ServerOptions) -> Result<Arc<Link>, Error> {
+    async fn link(
+        &self,
+        router: &Router,
+        server: &ServerOptions,
+    ) -> Result<Arc<PublishingLink>, Error> {
         let mut current = self.link.lock().await;
         current.take_if(|link| link.driver.0.is_finished() || !link.primary.is_in_use());
         if let Some(link) = &*current {
@@ -82,6 +86,6 @@ impl Publisher {
         let (connection, driver) = connect(server, &primary.address, &server.login, &read_counter)
             .await
             .map_err(Error::unavailable)?;
-        Ok(Arc::clone(current.insert(Arc::new(Link { connection, driver, primary }))))
+        Ok(Arc::clone(current.insert(Arc::new(PublishingLink { connection, driver, primary }))))
     }
 }

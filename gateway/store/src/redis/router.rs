@@ -71,8 +71,12 @@ impl Router {
         match connection.node.send(&connection.handle, command, deadline).await {
             Ok(reply) => Ok((reply, connection)),
             Err(failed) => {
-                Box::pin(self.recover(Call { name, script, command, deadline }, connection, failed))
-                    .await
+                Box::pin(self.recover(
+                    FailedCall { name, script, command, deadline },
+                    connection,
+                    failed,
+                ))
+                .await
             }
         }
     }
@@ -80,7 +84,7 @@ impl Router {
     /// Handles a failed first attempt. Retries only after `NOSCRIPT` or a redirect.
     async fn recover(
         &self,
-        call: Call<'_>,
+        call: FailedCall<'_>,
         connection: NodeConnection,
         failed: CallFailure,
     ) -> Result<(Value, NodeConnection), Error> {
@@ -149,14 +153,14 @@ impl Router {
 }
 
 /// A call whose first attempt has failed.
-struct Call<'a> {
+struct FailedCall<'a> {
     name: &'a str,
     script: &'a Script,
     command: Command<'a>,
     deadline: Deadline,
 }
 
-impl Call<'_> {
+impl FailedCall<'_> {
     /// Follows redirects until a node runs the call, or the time is over.
     async fn follow_redirects(
         self,
@@ -242,7 +246,7 @@ impl NodeConnection {
         }
     }
 
-    async fn run(&self, call: &Call<'_>) -> Result<Value, CallFailure> {
+    async fn run(&self, call: &FailedCall<'_>) -> Result<Value, CallFailure> {
         match self.send_by(call.command, call.deadline).await {
             Err(failed) => self.retry_if_no_script(failed, call).await,
             done => done,
@@ -253,7 +257,7 @@ impl NodeConnection {
     async fn retry_if_no_script(
         &self,
         failed: CallFailure,
-        call: &Call<'_>,
+        call: &FailedCall<'_>,
     ) -> Result<Value, CallFailure> {
         if !failed.no_script {
             return Err(failed);
@@ -287,7 +291,9 @@ impl NodeConnection {
         command: &Cmd,
     ) -> Result<Value, Error> {
         let (command, deadline) = (Command::Single(command), self.node.deadline(Instant::now()));
-        self.run(&Call { name, script, command, deadline }).await.map_err(CallFailure::into_error)
+        self.run(&FailedCall { name, script, command, deadline })
+            .await
+            .map_err(CallFailure::into_error)
     }
 
     /// See [`Node::wait_for_replicas`].

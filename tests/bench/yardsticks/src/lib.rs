@@ -1,4 +1,4 @@
-//! Baselines (yardsticks): minimal servers that do the gateway's job and nothing more. Their cost
+//! Baselines: minimal servers that do the gateway's job and nothing more. Their cost
 //! is that of the machine, the kernel and the libraries. The rest is the gateway's own overhead.
 
 mod server;

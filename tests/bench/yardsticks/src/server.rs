@@ -1,4 +1,4 @@
-//! How every yardstick is served: hyper's HTTP/1.1 with its defaults, no limits, no log.
+//! How every baseline is served: hyper's HTTP/1.1 with its defaults, no limits, no log.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -25,7 +25,7 @@ use crate::upstream::Body;
 /// The listen backlog.
 const BACKLOG: u32 = 4096;
 
-/// Where a yardstick stands.
+/// Where a baseline stands.
 #[derive(Args, Clone, Debug)]
 pub struct ServerOptions {
     /// Where to listen.
@@ -48,7 +48,7 @@ pub struct ServerOptions {
     key: Option<PathBuf>,
 }
 
-/// What a yardstick does with a request.
+/// What a baseline does with a request.
 pub trait Answer: Send + Sync + 'static {
     /// Answers one request.
     fn answer(&self, request: Request<Incoming>) -> impl Future<Output = Response<Body>> + Send;
@@ -94,20 +94,20 @@ fn listen(place: &ServerOptions) -> io::Result<TcpListener> {
 async fn accept<A: Answer>(
     listener: TcpListener,
     tls: Option<TlsAcceptor>,
-    yardstick: Arc<A>,
+    baseline: Arc<A>,
 ) -> Result<()> {
     loop {
         let (stream, _) = listener.accept().await?;
         stream.set_nodelay(true)?;
-        tokio::spawn(serve_stream(stream, tls.clone(), Arc::clone(&yardstick)));
+        tokio::spawn(serve_stream(stream, tls.clone(), Arc::clone(&baseline)));
     }
 }
 
 /// Connection errors are ignored here: `loadgen` counts them.
-async fn serve_stream<A: Answer>(stream: TcpStream, tls: Option<TlsAcceptor>, yardstick: Arc<A>) {
+async fn serve_stream<A: Answer>(stream: TcpStream, tls: Option<TlsAcceptor>, baseline: Arc<A>) {
     let answer = service_fn(move |request| {
-        let yardstick = Arc::clone(&yardstick);
-        async move { Ok::<_, Infallible>(yardstick.answer(request).await) }
+        let baseline = Arc::clone(&baseline);
+        async move { Ok::<_, Infallible>(baseline.answer(request).await) }
     });
     let http = http1::Builder::new();
     let _ = match tls {

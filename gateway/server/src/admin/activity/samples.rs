@@ -59,11 +59,11 @@ impl DetailedSample {
 }
 
 #[derive(Default)]
-pub(crate) struct ActivitySamples(Mutex<Kept>);
+pub(crate) struct ActivitySamples(Mutex<KeptSamples>);
 
 /// Oldest first.
 #[derive(Default)]
-struct Kept {
+struct KeptSamples {
     /// The number of samples since the start.
     taken: u64,
     samples: VecDeque<Sample>,
@@ -105,7 +105,7 @@ impl ActivitySamples {
         self.lock().details.front().cloned()
     }
 
-    fn lock(&self) -> MutexGuard<'_, Kept> {
+    fn lock(&self) -> MutexGuard<'_, KeptSamples> {
         self.0.lock()
     }
 }

@@ -30,7 +30,7 @@ pub(super) struct ProblemFields<'a> {
 
 /// The members of problem details, in the order in which they are written.
 #[derive(Serialize)]
-struct Details<'a> {
+struct ProblemDetails<'a> {
     code: &'a str,
     detail: &'a str,
     retry: &'a str,
@@ -47,7 +47,7 @@ impl ProblemFields<'_> {
             ProblemForm::Problem => {
                 let Self { title, detail, status, code, retry, .. } = *self;
                 let kind = self.contract_kind.unwrap_or(self.kind);
-                let details = Details { code, detail, retry, status, title, kind };
+                let details = ProblemDetails { code, detail, retry, status, title, kind };
                 let mut body = Vec::with_capacity(USUAL_BYTES);
                 serde_json::to_writer(&mut body, &details).expect("texts and a number are JSON");
                 (PROBLEM, body)

@@ -22,7 +22,7 @@ use oncegate_policy::routes::Guard;
 
 use self::declared::Declared;
 pub(crate) use self::declared::Hop;
-use self::verdict::{Execution, Opinions, verdict};
+use self::verdict::{Opinions, ShownExecution, verdict};
 use crate::base::blocking_pool::{is_large, small_content};
 use crate::base::framing::is_compressed;
 use crate::base::headers;
@@ -167,11 +167,11 @@ async fn decide(
     let judgement = verdict(opinions, || {
         // A plugin that has failed might have known that the request was executed.
         if delivery == Some(Delivery::MayHaveRun) || asked.is_none() || finding.has_messages() {
-            Execution::Possible
+            ShownExecution::Possible
         } else if !may_be_read && finding.has_result(head, body, guard.max_answer) {
-            Execution::Finished
+            ShownExecution::Finished
         } else {
-            Execution::NotShown
+            ShownExecution::NotShown
         }
     });
     if let Judgement::Release(proof) = judgement {
@@ -201,8 +201,8 @@ pub(crate) fn outcome_by_head(guard: &Guard, request: &HeaderMap, head: &Parts) 
         usual: guard.settle.judge(status, evidence(head, &page, delivery, demand)),
     };
     let execution = || match delivery {
-        Some(Delivery::MayHaveRun) => Execution::Possible,
-        Some(Delivery::NotSent) | None => Execution::NotShown,
+        Some(Delivery::MayHaveRun) => ShownExecution::Possible,
+        Some(Delivery::NotSent) | None => ShownExecution::NotShown,
     };
     match verdict(opinions, execution).meaning() {
         Meaning::Store => Outcome::Fresh,

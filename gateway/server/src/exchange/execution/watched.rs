@@ -25,14 +25,15 @@ use crate::exchange::keys::lookup::Plan;
 use crate::exchange::request::context::Context;
 use crate::telemetry::metrics::Miss;
 use crate::telemetry::misuse_detector::{
-    BodyHasher, Execution, RecordDigests, RetryCause, WriteHead, WriteKeys, body_digest, digest_of,
+    BodyHasher, ExecutedWrite, RecordDigests, RetryCause, WriteHead, WriteKeys, body_digest,
+    digest_of,
 };
 use crate::telemetry::protection_watch::miss_for;
 
 /// A write that has a reservation.
 pub(crate) struct ProtectedWrite {
     keys: WriteKeys,
-    execution: Execution,
+    execution: ExecutedWrite,
 }
 
 impl ProtectedWrite {
@@ -56,7 +57,7 @@ impl ProtectedWrite {
         let (generation, retention) = (context.generation.number, plan.primary.retention);
         Some(Self {
             keys,
-            execution: Execution { body: body_digest(body), generation, retention, record },
+            execution: ExecutedWrite { body: body_digest(body), generation, retention, record },
         })
     }
 
@@ -77,7 +78,8 @@ impl ProtectedWrite {
 /// its client's disconnect.
 pub(crate) struct UnprotectedWrite {
     context: Context,
-    target: (Method, Uri),
+    method: Method,
+    uri: Uri,
     keys: WriteKeys,
     cause: RetryCause,
     body: Arc<Mutex<BodyHasher>>,
@@ -115,7 +117,8 @@ impl UnprotectedWrite {
         })?;
         Some(Box::new(Self {
             context: context.clone(),
-            target: (parts.method.clone(), parts.uri.clone()),
+            method: parts.method.clone(),
+            uri: parts.uri.clone(),
             keys,
             cause,
             body: Arc::default(),
@@ -165,9 +168,13 @@ impl Drop for UnprotectedWrite {
             let generation = self.context.generation.number;
             let retention =
                 self.context.route.guard.as_ref().map_or(Duration::MAX, |guard| guard.retention);
-            let execution =
-                Execution { body: body.digest(), generation, retention, record: Err(self.cause) };
-            report(&self.context, (&self.target.0, &self.target.1), &self.keys, execution);
+            let execution = ExecutedWrite {
+                body: body.digest(),
+                generation,
+                retention,
+                record: Err(self.cause),
+            };
+            report(&self.context, (&self.method, &self.uri), &self.keys, execution);
         }
     }
 }
@@ -184,7 +191,7 @@ fn report(
     context: &Context,
     (method, uri): (&Method, &Uri),
     keys: &WriteKeys,
-    execution: Execution,
+    execution: ExecutedWrite,
 ) {
     let (gateway, target) = (&context.gateway, (method, uri.path()));
     if let Some(cause) = gateway.misuse_detector.executed(&context.route, target, keys, execution) {

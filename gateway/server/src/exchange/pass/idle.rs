@@ -14,9 +14,9 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 /// The time of the last data in either direction. Clones share it.
 #[derive(Clone, Debug)]
-pub(super) struct Activity(Arc<Mutex<Instant>>);
+pub(super) struct LastData(Arc<Mutex<Instant>>);
 
-impl Activity {
+impl LastData {
     pub(super) fn new() -> Self {
         Self(Arc::new(Mutex::new(Instant::now())))
     }
@@ -40,19 +40,19 @@ impl Activity {
 /// A body that reports its activity, and can have an idle timeout.
 pub(super) struct ActivityBody<B> {
     body: B,
-    activity: Activity,
+    activity: LastData,
     /// The idle timeout and its timer.
     idle_timeout: Option<(Duration, Pin<Box<Sleep>>)>,
 }
 
 impl<B> ActivityBody<B> {
     /// A body without a timeout.
-    pub(super) fn new(body: B, activity: Activity) -> Self {
+    pub(super) fn new(body: B, activity: LastData) -> Self {
         Self { body, activity, idle_timeout: None }
     }
 
     /// A body that fails after `span` without data.
-    pub(super) fn with_idle_timeout(body: B, activity: Activity, span: Duration) -> Self {
+    pub(super) fn with_idle_timeout(body: B, activity: LastData, span: Duration) -> Self {
         let timer = Box::pin(sleep_until(activity.at() + span));
         Self { body, activity, idle_timeout: Some((span, timer)) }
     }

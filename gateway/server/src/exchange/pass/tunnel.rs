@@ -14,7 +14,7 @@ use oncegate_policy::definitions::Protocol as HttpVersion;
 use tokio_util::io::InspectReader;
 use tokio_util::sync::CancellationToken;
 
-use super::idle::Activity;
+use super::idle::LastData;
 
 const PROTOCOL: HeaderValue = HeaderValue::from_static("websocket");
 const UPGRADE: HeaderValue = HeaderValue::from_static("upgrade");
@@ -63,7 +63,7 @@ impl PendingUpgrade {
         set_upgrade_headers(&mut head.headers);
         tokio::spawn(async move {
             let Ok((client, upstream)) = tokio::try_join!(self.0, upstream) else { return };
-            let activity = Activity::new();
+            let activity = LastData::new();
             let tracked =
                 |stream| InspectReader::new(TokioIo::new(stream), |_: &[u8]| activity.touch());
             let (mut client, mut upstream) = (tracked(client), tracked(upstream));

@@ -43,7 +43,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(300);
 const PROBES_AT_ONCE: usize = 16;
 
 /// One reservation of a key.
-type Reservation = (Identity, Fence);
+type FencedKey = (Identity, Fence);
 
 /// Runs until the drain begins.
 pub(crate) async fn schedule_probes(gateway: Arc<Gateway>) {
@@ -207,7 +207,7 @@ async fn probe_due_keys(
     operation: &Operation,
     is_leader: &AtomicBool,
 ) -> std::convert::Infallible {
-    let (mut schedules, mut due) = (HashMap::<Reservation, Schedule>::new(), VecDeque::new());
+    let (mut schedules, mut due) = (HashMap::<FencedKey, Schedule>::new(), VecDeque::new());
     let (mut running, mut round) = (FuturesUnordered::new(), Instant::now());
     loop {
         let (now, with_kept) = (Instant::now(), is_leader.load(Ordering::Relaxed));
@@ -227,7 +227,7 @@ async fn probe_due_keys(
             let schedule = schedules.get(&key).cloned();
             running.extend(schedule.map(|schedule| probe_key(gateway, operation, key, schedule)));
         }
-        let (key, progress, was_last) = tokio::select! {
+        let (key @ (identity, fence), progress, was_last) = tokio::select! {
             Some(ended) = running.next() => ended,
             () = sleep_until(round) => continue,
         };
@@ -236,11 +236,11 @@ async fn probe_due_keys(
             ProbeResult::Waiting(until) => schedule.next = Some(until),
             ProbeResult::StillUnknown(counts_from) if !was_last => schedule.advance(counts_from),
             ProbeResult::StillUnknown(_) | ProbeResult::NoQuestion => {
-                gateway.probes.mark_idle(&key.0, key.1);
+                gateway.probes.mark_idle(&identity, fence);
                 schedule.advance(None);
             }
             ProbeResult::Done => {
-                gateway.probes.leave(&key.0, key.1);
+                gateway.probes.leave(&identity, fence);
                 schedule.advance(None);
             }
         }
@@ -255,12 +255,12 @@ fn current(
     gateway: &Gateway,
     operation: &Operation,
     with_kept: bool,
-    mut before: HashMap<Reservation, Schedule>,
-) -> HashMap<Reservation, Schedule> {
+    mut before: HashMap<FencedKey, Schedule>,
+) -> HashMap<FencedKey, Schedule> {
     let (policy, mut schedules) = (&gateway.generation.load().policy, HashMap::new());
-    for (key, origin, clock) in gateway.probes.of_operation(operation) {
+    for (key @ (identity, fence), origin, clock) in gateway.probes.of_operation(operation) {
         let Some(probe) = successor_of(policy, &origin.route).and_then(|it| probe_of(it)) else {
-            gateway.probes.mark_idle(&key.0, key.1);
+            gateway.probes.mark_idle(&identity, fence);
             continue;
         };
         let schedule = before.remove(&key).unwrap_or_else(|| Schedule::new(probe, clock));
@@ -285,9 +285,9 @@ fn current(
 async fn probe_key(
     gateway: &Arc<Gateway>,
     operation: &Operation,
-    key @ (identity, fence): Reservation,
+    key @ (identity, fence): FencedKey,
     schedule: Schedule,
-) -> (Reservation, ProbeResult, bool) {
+) -> (FencedKey, ProbeResult, bool) {
     let lock = gateway.probes.lock_of(&identity);
     let mut last_probe = lock.lock().await;
     let generation = gateway.generation.load_full();

@@ -24,13 +24,13 @@ const CONTROL_EVERY: Duration = Duration::from_secs(60);
 /// The unknown keys that this gateway has seen in requests.
 #[derive(Default)]
 pub(crate) struct ProbeTable {
-    entries: Mutex<HashMap<Identity, Entry>>,
+    entries: Mutex<HashMap<Identity, TableEntry>>,
     /// Wakes the scheduler.
     pub(crate) entered: Notify,
     pub(crate) controls: Controls,
 }
 
-struct Entry {
+struct TableEntry {
     fence: Fence,
     unknown: UnknownKey,
     /// `None` when its background probes have ended. Only then can it be evicted.
@@ -116,7 +116,7 @@ impl StoreClock {
 }
 
 impl ProbeTable {
-    fn lock(&self) -> MutexGuard<'_, HashMap<Identity, Entry>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<Identity, TableEntry>> {
         self.entries.lock()
     }
 
@@ -144,7 +144,7 @@ impl ProbeTable {
         if origin.is_some() {
             self.entered.notify_one();
         }
-        entries.insert(identity, Entry { fence, unknown: unknown.clone(), origin });
+        entries.insert(identity, TableEntry { fence, unknown: unknown.clone(), origin });
         Some(unknown)
     }
 
@@ -158,7 +158,7 @@ impl ProbeTable {
 
     /// The keys of an operation whose background probes have not ended.
     pub(crate) fn of_operation(&self, operation: &Operation) -> Vec<ProbedKey> {
-        let listed = |(identity, entry): (&Identity, &Entry)| {
+        let listed = |(identity, entry): (&Identity, &TableEntry)| {
             let origin = entry.origin.as_ref().filter(|it| it.route.operation == *operation)?;
             Some(((*identity, entry.fence), Arc::clone(origin), Arc::clone(&entry.unknown.clock)))
         };

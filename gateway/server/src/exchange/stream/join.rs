@@ -25,18 +25,18 @@ use crate::exchange::respond;
 const LATE_HEAD_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Where the pieces of a stream come from.
-pub(super) enum Source {
+pub(super) enum StreamSource {
     Local(Reader),
     Remote(Box<RemoteReader>),
 }
 
 /// The body that a client of a stream reads.
-pub(super) fn body_of(answer: &HeaderMap, source: Source) -> Body {
+pub(super) fn body_of(answer: &HeaderMap, source: StreamSource) -> Body {
     let frames = stream::unfold(Some(source), |source| async move {
         let mut source = source?;
         let piece = match &mut source {
-            Source::Local(reader) => reader.next().await,
-            Source::Remote(reader) => Box::pin(reader.next()).await,
+            StreamSource::Local(reader) => reader.next().await,
+            StreamSource::Remote(reader) => Box::pin(reader.next()).await,
         };
         match piece {
             Piece::Data(data) => Some((Ok(Frame::data(data)), Some(source))),
@@ -76,7 +76,7 @@ impl<'a> Joiner<'a> {
         let stored = self.usable(stream.head.clone())?;
         let reader =
             stream.buffer.join(last_event_id(&request.view.headers, &stored.head.headers))?;
-        Some(self.reply(stored, Source::Local(reader)))
+        Some(self.reply(stored, StreamSource::Local(reader)))
     }
 
     /// Prepares [`Joiner::join_there`], unless the operation runs here.
@@ -102,7 +102,7 @@ impl<'a> Joiner<'a> {
         let Some(remote) = &mut self.remote else { return pending().await };
         let head = remote.head().await;
         match (self.usable(head), self.remote.take()) {
-            (Some(stored), Some(remote)) => self.reply(stored, Source::Remote(remote)),
+            (Some(stored), Some(remote)) => self.reply(stored, StreamSource::Remote(remote)),
             _ => {
                 self.has_declined = true;
                 pending().await
@@ -127,7 +127,7 @@ impl<'a> Joiner<'a> {
         (accepts_encoding(retry, answer) && (is_readable || !needs_reading)).then_some(stored)
     }
 
-    fn reply(&self, stored: StoredHead, source: Source) -> Reply {
+    fn reply(&self, stored: StoredHead, source: StreamSource) -> Reply {
         let body = body_of(&stored.head.headers, source);
         respond::joined(&self.keyed.buffered, stored, body)
     }

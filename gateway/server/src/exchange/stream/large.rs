@@ -14,7 +14,7 @@ use http_body_util::BodyExt;
 use hyper::body::Frame;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::join::{Source, body_of};
+use super::join::{StreamSource, body_of};
 use super::live::{Buffer, Writer};
 use super::offer::{Offer, may_join};
 use crate::exchange::answer::stored_answer::{replayed_trailers, to_stored};
@@ -65,7 +65,7 @@ pub(crate) async fn record(called: Called) -> Recorded {
         }
     };
     let _ = permit.renewing(pin!(timeout(JOIN_TIMEOUT, joining))).await;
-    let own = reader.map_or_else(Body::empty, |it| body_of(&head.headers, Source::Local(it)));
+    let own = reader.map_or_else(Body::empty, |it| body_of(&head.headers, StreamSource::Local(it)));
     let called = Called { permit, keyed, outcome: CallOutcome::TooLarge { head, body: own } };
     let recorded = record::record_for(called, writer.has_readers()).await;
     drop(offer);

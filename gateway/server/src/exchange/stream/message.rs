@@ -1,7 +1,7 @@
 //! The messages that carry a stream between gateways, through the store's channels.
 //!
 //! A reader sends [`Request`]s on the channel [`JOINS`], which all gateways hear. The gateway that has the
-//! stream sends [`Update`]s on the channel of the reader's gateway. Any message may be lost or come twice,
+//! stream sends [`StreamUpdate`]s on the channel of the reader's gateway. Any message may be lost or come twice,
 //! so each names an offset in the stream. A message that cannot be read is ignored: its sender may be a
 //! later release.
 
@@ -15,7 +15,7 @@ pub(super) const JOINS: &str = "joins";
 pub(super) const WINDOW: u64 = 256 << 10;
 
 /// Header lines as a record has them.
-pub(super) type Lines = Vec<(String, Vec<u8>)>;
+pub(super) type HeaderLines = Vec<(String, Vec<u8>)>;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) enum Request {
@@ -44,23 +44,23 @@ pub(super) struct Join {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct Update {
+pub(super) struct StreamUpdate {
     /// Identifies the execution.
     pub(super) fence: u64,
     pub(super) offset: u64,
-    pub(super) content: Content,
+    pub(super) content: UpdateContent,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) enum Content {
+pub(super) enum UpdateContent {
     Head {
         status: u16,
-        headers: Lines,
+        headers: HeaderLines,
     },
     /// The bytes follow the JSON. Without bytes, it only shows that the sender is alive.
     Data,
     End {
-        trailers: Option<Lines>,
+        trailers: Option<HeaderLines>,
     },
     /// Holds the reason, if the outcome is unknown.
     Broken {
@@ -78,7 +78,7 @@ impl Request {
     }
 }
 
-impl Update {
+impl StreamUpdate {
     /// The reader's id, one line of JSON, and the data.
     pub(super) fn encode(&self, reader: ReaderId, data: &[u8]) -> Vec<u8> {
         let json = serde_json::to_vec(self).unwrap_or_default();
@@ -108,12 +108,12 @@ mod tests {
             name in "[a-z\n\"]{0,5}",
             data in prop::collection::vec(any::<u8>(), 0..40),
         ) {
-            let content = Content::Head { status: 200, headers: vec![(name, data.clone())] };
-            let update = Update { fence: reader, offset: 7, content };
+            let content = UpdateContent::Head { status: 200, headers: vec![(name, data.clone())] };
+            let update = StreamUpdate { fence: reader, offset: 7, content };
             let message = update.encode(reader, &data);
-            prop_assert_eq!(Update::reader_of(&message), Some(reader));
-            prop_assert_eq!(Update::decode(&message), Some((update, &data[..])));
-            prop_assert!(Update::decode(&data).is_none() && Request::decode(&data).is_none());
+            prop_assert_eq!(StreamUpdate::reader_of(&message), Some(reader));
+            prop_assert_eq!(StreamUpdate::decode(&message), Some((update, &data[..])));
+            prop_assert!(StreamUpdate::decode(&data).is_none() && Request::decode(&data).is_none());
         }
     }
 }

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::live::{Joinable, Piece, ReaderPosition};
-use super::message::{Content, JOINS, Join, Lines, Request, Update, WINDOW};
+use super::message::{HeaderLines, JOINS, Join, Request, StreamUpdate, UpdateContent, WINDOW};
 use crate::base::framing::Break;
 use crate::exchange::answer::stored_answer::StoredHead;
 use crate::exchange::gateway::Gateway;
@@ -61,7 +61,8 @@ async fn listen(gateway: &Arc<Gateway>, is_subscribed: watch::Sender<Option<bool
     let updates = async {
         while let Some(message) = own.recv().await {
             let inboxes = gateway.streams.inboxes.lock();
-            if let Some(inbox) = Update::reader_of(&message).and_then(|reader| inboxes.get(&reader))
+            if let Some(inbox) =
+                StreamUpdate::reader_of(&message).and_then(|reader| inboxes.get(&reader))
             {
                 // A reader with a full inbox notices the gap, and asks again.
                 drop(inbox.try_send(message));
@@ -140,11 +141,12 @@ async fn serve(
     let answer = StoredHead::from(stream.head.clone()).head.headers;
     let mut reader = stream.buffer.join(last_event_id(&retry, &answer))?;
     let send = async |offset, content, data: &[u8]| {
-        let update = Update { fence: stream.fence.0, offset, content };
+        let update = StreamUpdate { fence: stream.fence.0, offset, content };
         // The reader asks again for what is lost.
         drop(gateway.store.publish(&join.channel, update.encode(join.reader, data)).await);
     };
-    let head = Content::Head { status: stream.head.status, headers: stream.head.headers.clone() };
+    let head =
+        UpdateContent::Head { status: stream.head.status, headers: stream.head.headers.clone() };
     send(reader.offset(), head, &[]).await;
     drop(ticket);
     let mut deadline = Instant::now() + FIRST_REPORT_TIMEOUT;
@@ -160,23 +162,23 @@ async fn serve(
                 if wants_resend {
                     reader.seek(offset);
                 }
-                send(reader.offset(), Content::Data, &[]).await;
+                send(reader.offset(), UpdateContent::Data, &[]).await;
             }
             () = sleep_until(deadline) => return None,
             piece = reader.next(), if !has_ended && offset.saturating_sub(received) < WINDOW => {
                 has_ended = !matches!(piece, Piece::Data(_));
                 match piece {
-                    Piece::Data(data) => send(offset, Content::Data, &data).await,
+                    Piece::Data(data) => send(offset, UpdateContent::Data, &data).await,
                     Piece::End(trailers) => {
                         let trailers = trailers.as_ref().map(lines_of);
-                        send(offset, Content::End { trailers }, &[]).await;
+                        send(offset, UpdateContent::End { trailers }, &[]).await;
                     }
                     Piece::Broken(why) => {
                         let unknown = match why {
                             Break::Unknown(reason) => Some(reason.as_str().to_owned()),
                             Break::Interrupted => None,
                         };
-                        send(offset, Content::Broken { unknown }, &[]).await;
+                        send(offset, UpdateContent::Broken { unknown }, &[]).await;
                     }
                 }
             }
@@ -184,6 +186,6 @@ async fn serve(
     }
 }
 
-fn lines_of(trailers: &HeaderMap) -> Lines {
+fn lines_of(trailers: &HeaderMap) -> HeaderLines {
     trailers.iter().map(|(name, value)| (name.to_string(), value.as_bytes().to_vec())).collect()
 }

@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
 use super::live::{Piece, ReaderId};
-use super::message::{Content, JOINS, Join, Request, Update, WINDOW};
+use super::message::{JOINS, Join, Request, StreamUpdate, UpdateContent, WINDOW};
 use super::relay;
 use crate::base::framing::Break;
 use crate::exchange::answer::stored_answer::{StoredHead, header_map};
@@ -104,8 +104,10 @@ impl RemoteReader {
                 continue;
             };
             let Some(message) = message else { return std::future::pending().await };
-            if let Some((Update { fence, offset, content: Content::Head { status, headers } }, _)) =
-                Update::decode(&message)
+            if let Some((
+                StreamUpdate { fence, offset, content: UpdateContent::Head { status, headers } },
+                _,
+            )) = StreamUpdate::decode(&message)
             {
                 (self.fence, self.start, self.offset) = (Some(fence), offset, offset);
                 (self.reported, self.next_report, self.unanswered) =
@@ -135,9 +137,9 @@ impl RemoteReader {
                 continue;
             };
             let Some(message) = message else { return Piece::Broken(Break::Interrupted) };
-            let update =
-                Update::decode(&message).filter(|(update, _)| Some(update.fence) == self.fence);
-            let Some((Update { offset, content, .. }, data)) = update else { continue };
+            let update = StreamUpdate::decode(&message)
+                .filter(|(update, _)| Some(update.fence) == self.fence);
+            let Some((StreamUpdate { offset, content, .. }, data)) = update else { continue };
             self.unanswered = 0;
             // A message may repeat bytes that the reader has. If it begins after them, one was lost.
             let Some(known) = self.offset.checked_sub(offset) else {
@@ -147,14 +149,16 @@ impl RemoteReader {
                 continue;
             };
             match (content, data.get(known as usize..)) {
-                (Content::Data, Some(new @ [_, ..])) => {
+                (UpdateContent::Data, Some(new @ [_, ..])) => {
                     self.offset += new.len() as u64;
                     self.digest.update(new);
                     return Piece::Data(Bytes::copy_from_slice(new));
                 }
-                (Content::Data | Content::Head { .. }, _) => {}
-                (Content::End { trailers }, _) => return Piece::End(trailers.map(header_map)),
-                (Content::Broken { unknown }, _) => {
+                (UpdateContent::Data | UpdateContent::Head { .. }, _) => {}
+                (UpdateContent::End { trailers }, _) => {
+                    return Piece::End(trailers.map(header_map));
+                }
+                (UpdateContent::Broken { unknown }, _) => {
                     let reason = unknown.as_deref().and_then(UnknownReason::parse);
                     return Piece::Broken(reason.map_or(Break::Interrupted, Break::Unknown));
                 }

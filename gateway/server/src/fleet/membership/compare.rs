@@ -46,7 +46,7 @@ const NAMES_MAX: usize = 3;
 
 /// One thing in which running gateways differ.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Difference {
+pub(crate) struct FleetDifference {
     pub(crate) what: String,
     /// In seconds since 1970.
     pub(crate) since: u64,
@@ -83,14 +83,17 @@ pub(crate) fn groups(running: &[&Member], by: fn(&Member) -> &String) -> BTreeMa
     found.into_iter().map(|(value, members)| (value.clone(), Group::of(&members))).collect()
 }
 
-pub(crate) fn versions(running: &[&Member], unlisted_since: Option<u64>) -> Option<Difference> {
+pub(crate) fn versions(
+    running: &[&Member],
+    unlisted_since: Option<u64>,
+) -> Option<FleetDifference> {
     let mut groups = groups(running, |member| &member.version);
     if let Some(since) = unlisted_since {
         let names = "unlisted gateways, whose policies cannot be compared".to_owned();
         groups.insert("an earlier release".to_owned(), Group { names, since });
     }
     let each = groups.iter().map(|(version, group)| format!("{version} at {}", group.names));
-    (groups.len() > 1).then(|| Difference {
+    (groups.len() > 1).then(|| FleetDifference {
         what: "version".to_owned(),
         since: groups.values().map(|group| group.since).max().unwrap_or_default(),
         can_run_twice: false,
@@ -99,15 +102,18 @@ pub(crate) fn versions(running: &[&Member], unlisted_since: Option<u64>) -> Opti
 }
 
 /// Compares each policy with each other one. `None` stands for a profile that is not available.
-pub(crate) fn policies(all: &[(Group, Option<Arc<Profile>>)]) -> Vec<Difference> {
-    let mut found = BTreeMap::<String, Difference>::new();
+pub(crate) fn policies(all: &[(Group, Option<Arc<Profile>>)]) -> Vec<FleetDifference> {
+    let mut found = BTreeMap::<String, FleetDifference>::new();
     for (at, (one, ours)) in all.iter().enumerate() {
         for (other, theirs) in &all[at + 1..] {
             let mut report = |what: String, can_run_twice: bool, ours: &str, theirs: &str| {
                 if found.get(&what).is_none_or(|known| can_run_twice && !known.can_run_twice) {
                     let detail = format!("{ours} at {}; {theirs} at {}", one.names, other.names);
                     let since = one.since.max(other.since);
-                    found.insert(what.clone(), Difference { what, since, can_run_twice, detail });
+                    found.insert(
+                        what.clone(),
+                        FleetDifference { what, since, can_run_twice, detail },
+                    );
                 }
             };
             match (ours, theirs) {
@@ -118,7 +124,7 @@ pub(crate) fn policies(all: &[(Group, Option<Arc<Profile>>)]) -> Vec<Difference>
             }
         }
     }
-    let mut found: Vec<Difference> = found.into_values().collect();
+    let mut found: Vec<FleetDifference> = found.into_values().collect();
     found.sort_by_key(|difference| !difference.can_run_twice);
     found.truncate(DIFFERENCES_MAX);
     found

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use oncegate_store::internal::metadata_names::PROFILE_PREFIX;
 
-use super::compare::{self, Difference, Group};
+use super::compare::{self, FleetDifference, Group};
 use super::member_list::{Member, MemberList};
 use super::profile::Profile;
 use super::sealing;
@@ -25,7 +25,7 @@ pub(super) struct Differences {
     profiles: HashMap<String, Arc<Profile>>,
     /// What `of_policies` was made from: each policy's digest and gateways, and whether it was read.
     compared: Vec<(String, Group, bool)>,
-    of_policies: Vec<Difference>,
+    of_policies: Vec<FleetDifference>,
     /// By subject.
     known: HashMap<String, Known>,
 }
@@ -46,7 +46,7 @@ impl Differences {
         &mut self,
         handle: &Handle,
         member_list: &MemberList,
-    ) -> Vec<Difference> {
+    ) -> Vec<FleetDifference> {
         let running: Vec<&Member> = member_list.running().collect();
         self.compare_policies(handle, &running).await;
         let mut found = self.of_policies.clone();
@@ -85,9 +85,9 @@ impl Differences {
     }
 
     /// Keeps the first `since` of each difference, which a restart of one side would move.
-    fn remember(&mut self, found: &mut [Difference]) {
+    fn remember(&mut self, found: &mut [FleetDifference]) {
         let mut before = std::mem::take(&mut self.known);
-        for Difference { what, since, can_run_twice, detail } in found {
+        for FleetDifference { what, since, can_run_twice, detail } in found {
             let new = || Known { since: *since, unlogged_since: Some(Instant::now()) };
             let mut known = before.remove(what.as_str()).unwrap_or_else(new);
             *since = known.since;

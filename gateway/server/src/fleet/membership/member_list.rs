@@ -188,10 +188,10 @@ impl MemberList {
 
 /// For how long this gateway has seen each running entry unchanged.
 #[derive(Debug, Default)]
-pub(crate) struct SilenceWatch(HashMap<String, Watched>);
+pub(crate) struct SilenceWatch(HashMap<String, WatchedMember>);
 
 #[derive(Clone, Copy, Debug)]
-struct Watched {
+struct WatchedMember {
     beat: u64,
     quiet: Duration,
     /// Whether this gateway has ever seen the entry change.
@@ -205,9 +205,9 @@ impl SilenceWatch {
         for (id, member) in member_list.members.iter_mut().filter(|(_, one)| one.ended.is_none()) {
             let seen = match before.get(id) {
                 Some(same) if same.beat == member.beat => {
-                    Watched { quiet: same.quiet + watched, ..*same }
+                    WatchedMember { quiet: same.quiet + watched, ..*same }
                 }
-                other => Watched {
+                other => WatchedMember {
                     beat: member.beat,
                     quiet: Duration::ZERO,
                     has_changed: other.is_some(),

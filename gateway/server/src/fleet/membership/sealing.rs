@@ -9,7 +9,7 @@
 use oncegate_policy::process::Sealing;
 use oncegate_store::SealingSwitch;
 
-use super::compare::{Difference, Group};
+use super::compare::{FleetDifference, Group};
 use super::member_list::{Member, MemberList};
 
 /// This gateway's keys, and the one that it waits for.
@@ -78,7 +78,7 @@ impl SealingGate {
 }
 
 /// Keys that some gateways use or wait for, and others lack.
-pub(crate) fn differences(running: &[&Member], may_have_unlisted: bool) -> Vec<Difference> {
+pub(crate) fn differences(running: &[&Member], may_have_unlisted: bool) -> Vec<FleetDifference> {
     let mut keys: Vec<&String> =
         running.iter().flat_map(|one| [&one.seals, &one.waits_for]).flatten().collect();
     keys.sort_unstable();
@@ -109,7 +109,7 @@ pub(crate) fn differences(running: &[&Member], may_have_unlisted: bool) -> Vec<D
             (_, _, _) => return None,
         };
         let what = format!("sealing key `{}`", name_of(key));
-        Some(Difference { what, since, can_run_twice: false, detail })
+        Some(FleetDifference { what, since, can_run_twice: false, detail })
     };
     keys.into_iter().filter_map(difference).collect()
 }

@@ -21,14 +21,14 @@ const WRITES_FOR: Duration = Duration::from_secs(8);
 const RENEW_EVERY: Duration = Duration::from_secs(1);
 const RETRY_EVERY: Duration = Duration::from_millis(200);
 
-pub(super) struct Lock<'a> {
+pub(super) struct MoveLock<'a> {
     side: &'a Side,
     lock: lock::Lock<'a>,
     /// When the latest renewal began: by this process's clock, and by the store's.
     renewed: Mutex<(Instant, Timestamp)>,
 }
 
-impl<'a> Lock<'a> {
+impl<'a> MoveLock<'a> {
     pub(super) async fn take(side: &'a Side, progress: &dyn Fn(Progress)) -> Result<Self> {
         let lock = lock::Lock::new(&side.metered, MOVE_LOCK.to_owned(), HELD_FOR);
         let (began, mut is_announced) = (Instant::now(), false);
@@ -63,18 +63,18 @@ impl<'a> Lock<'a> {
     /// Succeeds if the lock is held for several more seconds. Call it before a write: this process may
     /// have been paused. Returns the deadline for that write.
     pub(super) async fn keep(&self) -> Result<Timestamp> {
-        let (side, mut renewed) = (self.side, self.renewed.lock().await);
-        while side.is_shared && renewed.0.elapsed() >= RENEW_EVERY {
+        let (side, (renewed, store_time)) = (self.side, &mut *self.renewed.lock().await);
+        while side.is_shared && renewed.elapsed() >= RENEW_EVERY {
             let (sent, time) = (Instant::now(), side.time().await?);
             if !side.call(self.lock.renew()).await? {
                 refuse!("this command has lost its lock on {side}, after a pause. Run it again");
             }
-            *renewed = (sent, time);
+            (*renewed, *store_time) = (sent, time);
             if sent.elapsed() < HELD_FOR / 2 {
                 break;
             }
         }
-        Ok(renewed.1.after(WRITES_FOR))
+        Ok(store_time.after(WRITES_FOR))
     }
 
     /// Whether `other` has this lock too, and so is the same store under another address.

@@ -16,7 +16,7 @@ use oncegate_store::internal::metadata_names::{
 use oncegate_store::{BACKUP_MEMO, LEDGER_HOURS, LedgerPage};
 use tokio::try_join;
 
-use super::lock::Lock;
+use super::lock::MoveLock;
 use super::side::{FOR_GOOD, Side};
 use crate::fleet::history::writer::{HISTORY_KEPT, RULES_LONGER, rules_of};
 use crate::fleet::membership::member_list::MemberList;
@@ -84,7 +84,7 @@ pub(super) async fn copy_history(source: &Side, target: &Side) -> Result<()> {
 
 /// Gives the target the source's values that belong to the records, and no others. Call it late in a pass:
 /// gateways write such values also while their store is being moved.
-pub(super) async fn copy_others(source: &Side, target: &Side, lock: &Lock<'_>) -> Result<()> {
+pub(super) async fn copy_others(source: &Side, target: &Side, lock: &MoveLock<'_>) -> Result<()> {
     let (ours, theirs) =
         try_join!(source.call(source.store.memo_names()), target.call(target.store.memo_names()))?;
     let is_history = |name: &str| name == POLICY_HISTORY || name.starts_with(RULES_PREFIX);
@@ -110,7 +110,7 @@ pub(super) async fn ledger(side: &Side) -> Result<Vec<(u64, LedgerPage)>> {
 }
 
 /// Replaces pages and does not add to them, so a second pass counts nothing twice.
-pub(super) async fn copy_ledger(source: &Side, target: &Side, lock: &Lock<'_>) -> Result<()> {
+pub(super) async fn copy_ledger(source: &Side, target: &Side, lock: &MoveLock<'_>) -> Result<()> {
     let writes = ledger(source).await?.into_iter().map(|(hour, page)| async move {
         match target.call(target.store.noted(hour)).await? == page {
             true => Ok(()),

@@ -11,7 +11,7 @@ use oncegate_core::Identity;
 use oncegate_store::{Extent, RawRecord};
 use tokio::try_join;
 
-use super::lock::Lock;
+use super::lock::MoveLock;
 use super::metadata;
 use super::side::{Progress, Side};
 use crate::fleet::unknown;
@@ -27,20 +27,20 @@ const POLL_EVERY: Duration = Duration::from_millis(100);
 pub(super) struct Pass<'a> {
     pub(super) source: &'a Side,
     pub(super) target: &'a Side,
-    pub(super) lock: &'a Lock<'a>,
+    pub(super) lock: &'a MoveLock<'a>,
     pub(super) progress: &'a dyn Fn(Progress),
 }
 
 /// See [`super::Copied`].
 #[derive(Default)]
-pub(super) struct Totals {
+pub(super) struct MoveTotals {
     pub(super) records: u64,
     pub(super) written: u64,
     pub(super) removed: u64,
     pub(super) running: Vec<Identity>,
 }
 
-impl Totals {
+impl MoveTotals {
     /// Counts a record as the target has it now.
     fn count(&mut self, id: Identity, record: Option<&RawRecord>) {
         self.records += u64::from(record.is_some());
@@ -50,7 +50,7 @@ impl Totals {
 
 impl Pass<'_> {
     /// Follows running executions for up to `wait`, so that their endings are copied too.
-    pub(super) async fn run(&self, totals: &mut Totals, wait: Duration) -> Result<()> {
+    pub(super) async fn run(&self, totals: &mut MoveTotals, wait: Duration) -> Result<()> {
         let Self { source, target, progress, .. } = *self;
         let reconnects = || [source, target].map(|side| side.store.reconnects());
         let before = reconnects();
@@ -90,7 +90,7 @@ impl Pass<'_> {
     async fn copy_all(
         &self,
         ids: &[Identity],
-        totals: &mut Totals,
+        totals: &mut MoveTotals,
         advance: &dyn Fn(u64),
     ) -> Result<()> {
         let batches = ids.chunks(BATCH_RECORDS).map(|ids| async move {
@@ -106,13 +106,13 @@ impl Pass<'_> {
         Ok(())
     }
 
-    async fn copy_batch(&self, ids: &[Identity]) -> Result<Totals> {
+    async fn copy_batch(&self, ids: &[Identity]) -> Result<MoveTotals> {
         let Self { source, target, .. } = *self;
         let (ours, theirs) = try_join!(
             source.call(source.store.export(ids, Extent::Header)),
             target.call(target.store.export(ids, Extent::Header)),
         )?;
-        let (mut totals, mut changed, mut bytes) = (Totals::default(), Vec::new(), 0);
+        let (mut totals, mut changed, mut bytes) = (MoveTotals::default(), Vec::new(), 0);
         for ((id, ours), theirs) in ids.iter().zip(ours).zip(theirs) {
             match (ours, theirs) {
                 (None, None) => {}
@@ -135,7 +135,7 @@ impl Pass<'_> {
         Ok(totals)
     }
 
-    async fn transfer(&self, ids: &[Identity], totals: &mut Totals) -> Result<()> {
+    async fn transfer(&self, ids: &[Identity], totals: &mut MoveTotals) -> Result<()> {
         let Self { source, target, .. } = *self;
         let records = source.call(source.store.export(ids, Extent::Whole)).await?;
         let records: Vec<_> = ids.iter().copied().zip(records).collect();

@@ -74,7 +74,7 @@ pub(super) async fn check(
     if written().any(|written| written.version.is_some()) {
         change_head(store, |head| {
             head.versions.resize(BUCKETS, 0);
-            for Written { bucket, version, .. } in written() {
+            for WrittenBucket { bucket, version, .. } in written() {
                 head.versions[*bucket] = version.unwrap_or(head.versions[*bucket]);
             }
         })
@@ -86,7 +86,7 @@ pub(super) async fn check(
     results.into_iter().try_for_each(|result| result.map(drop))
 }
 
-struct Written {
+struct WrittenBucket {
     bucket: usize,
     /// `None` if there was nothing to write.
     version: Option<u32>,
@@ -100,7 +100,7 @@ async fn write_bucket(
     bucket: usize,
     checks: &[(Identity, Check)],
     is_repaired: bool,
-) -> Result<Written, Error> {
+) -> Result<WrittenBucket, Error> {
     let name = bucket_name(bucket);
     let mut update = Update::new(store, &name);
     loop {
@@ -126,13 +126,13 @@ async fn write_bucket(
         after.apply(&changes, now);
         // A report is written even if it changes nothing: that stops a writer who has read the record earlier.
         if after == before && checks.iter().all(|(_, check)| check.is_repeat) {
-            return Ok(Written { bucket, version: None, next });
+            return Ok(WrittenBucket { bucket, version: None, next });
         }
         let version = rand::random_range(1..=u32::MAX);
         let left = after.entries.iter().map(|entry| entry.expires_at.since(now)).max();
         let kept = left.unwrap_or_default().min(KEPT_MAX) + KEPT_EMPTY;
         if update.write(Some(after.to_bytes(version)), kept).await? {
-            return Ok(Written { bucket, version: Some(version), next });
+            return Ok(WrittenBucket { bucket, version: Some(version), next });
         }
     }
 }

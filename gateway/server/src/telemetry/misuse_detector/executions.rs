@@ -37,7 +37,7 @@ impl RetryCause {
 
 /// A write that the upstream may have executed. Of its content it has only digests.
 #[derive(Clone, Copy)]
-pub(crate) struct Execution {
+pub(crate) struct ExecutedWrite {
     pub(crate) body: u64,
     pub(crate) generation: u64,
     /// After this time, the policy lets the write run again anyway.
@@ -53,7 +53,7 @@ pub(crate) struct RecordDigests {
     pub(crate) fingerprint: u64,
 }
 
-impl Execution {
+impl ExecutedWrite {
     /// `None` if this is another write than `first`, or if the policy has let it run again.
     fn repeats(&self, first: &Self) -> Option<RetryCause> {
         let has_same_body = self.body == first.body;
@@ -75,12 +75,12 @@ impl Execution {
 
 /// Each slot has two entries. The first stays for the whole [`WINDOW`], and the second is the newest. So
 /// under heavy traffic quick retries are still seen, and a sample of the slow ones.
-pub(super) struct RecentExecutions(Box<[Mutex<[Option<Entry>; 2]>]>);
+pub(super) struct RecentExecutions(Box<[Mutex<[Option<RecentExecution>; 2]>]>);
 
 #[derive(Clone, Copy)]
-struct Entry {
+struct RecentExecution {
     request: u64,
-    execution: Execution,
+    execution: ExecutedWrite,
     expires: Instant,
 }
 
@@ -95,7 +95,7 @@ impl RecentExecutions {
     pub(super) fn add(
         &self,
         request: u64,
-        execution: Execution,
+        execution: ExecutedWrite,
         now: Instant,
     ) -> Option<RetryCause> {
         let slot = &self.0[(request % SLOTS as u64) as usize];
@@ -105,7 +105,7 @@ impl RecentExecutions {
         let is_newest = newest.is_some_and(|entry| entry.request == request);
         let place = if is_taken || is_newest { newest } else { lasting };
         let expires = now + WINDOW.min(execution.retention);
-        let earlier = place.replace(Entry { request, execution, expires });
+        let earlier = place.replace(RecentExecution { request, execution, expires });
         let first = earlier.filter(|entry| entry.request == request && entry.expires > now)?;
         execution.repeats(&first.execution)
     }
@@ -115,7 +115,7 @@ impl RecentExecutions {
 mod tests {
     use super::*;
 
-    const UNGUARDED: Execution = Execution {
+    const UNGUARDED: ExecutedWrite = ExecutedWrite {
         body: 1,
         generation: 1,
         retention: Duration::MAX,
@@ -139,7 +139,7 @@ mod tests {
     #[test]
     fn a_repeat_after_the_retention_is_no_missed_retry() {
         let (table, now) = (RecentExecutions::default(), Instant::now());
-        let short = Execution { retention: Duration::from_secs(10), ..UNGUARDED };
+        let short = ExecutedWrite { retention: Duration::from_secs(10), ..UNGUARDED };
         table.add(1, short, now);
         assert_eq!(table.add(1, short, now + short.retention), None);
     }

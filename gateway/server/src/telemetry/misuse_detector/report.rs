@@ -34,7 +34,8 @@ struct Tally {
 pub(super) struct MissedRetry<'a> {
     pub(super) route: &'a Route,
     pub(super) cause: RetryCause,
-    pub(super) target: (&'a Method, &'a str),
+    pub(super) method: &'a Method,
+    pub(super) path: &'a str,
     pub(super) keys: &'a WriteKeys,
     /// The header of the key by which it was recognised.
     pub(super) header: Option<&'a HeaderName>,
@@ -129,7 +130,7 @@ impl MissedRetry<'_> {
     }
 
     fn method(&self) -> String {
-        self.target.0.as_str().chars().take(NAME_BYTES_MAX).collect()
+        self.method.as_str().chars().take(NAME_BYTES_MAX).collect()
     }
 
     /// The name in its usual spelling: `X-Idempotency-Key`.
@@ -145,7 +146,7 @@ impl MissedRetry<'_> {
     /// The path as a pattern. A segment that may be an id, a token or the key becomes a parameter.
     fn path(&self) -> String {
         let pattern = self.route.matcher.path.segments();
-        let segments = self.target.1.split('/').skip(1).take(SEGMENTS_MAX + 1).enumerate();
+        let segments = self.path.split('/').skip(1).take(SEGMENTS_MAX + 1).enumerate();
         let shown = segments.map(|(at, text)| match pattern.get(at) {
             _ if at == SEGMENTS_MAX => "/{*rest}".to_owned(),
             Some(Segment::Literal(own)) => format!("/{own}"),

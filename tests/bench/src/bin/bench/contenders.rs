@@ -17,7 +17,7 @@ use crate::gateway::{self, Setup};
 use crate::others::{self, Filter};
 use crate::process::Process;
 use crate::series::{Series, THIRD_PARTY};
-use crate::{nginx, postgres, yardstick};
+use crate::{baseline, nginx, postgres};
 
 const CERTIFICATE: &str = "certificate.pem";
 
@@ -155,18 +155,18 @@ impl Contenders {
             Contender::NginxLua => {
                 nginx::with_lua(upstream, redis_port, &nginx::load_scripts(&self.redis), &scratch)?
             }
-            Contender::Hproxy => self.yardstick(who, "hproxy", &[])?,
-            Contender::HproxyPerCore => self.yardstick(who, "hproxy", &["--per-core"])?,
+            Contender::Hproxy => self.baseline(who, "hproxy", &[])?,
+            Contender::HproxyPerCore => self.baseline(who, "hproxy", &["--per-core"])?,
             Contender::Gwfloor | Contender::GwfloorHeavy => {
-                self.yardstick(who, "gwfloor", &["--redis", &redis])?
+                self.baseline(who, "gwfloor", &["--redis", &redis])?
             }
             Contender::GwfloorTls => {
                 let [certificate, key] = self.identity()?.map(|path| path.display().to_string());
                 let tls = ["--redis", &redis, "--certificate", &certificate, "--key", &key];
-                self.yardstick(who, "gwfloor", &tls)?
+                self.baseline(who, "gwfloor", &tls)?
             }
             Contender::GwfloorPerCore => {
-                self.yardstick(who, "gwfloor", &["--redis", &redis, "--per-core"])?
+                self.baseline(who, "gwfloor", &["--redis", &redis, "--per-core"])?
             }
             Contender::Gateway | Contender::GatewayHeavy => self.gateway(who, &redis, "")?,
             Contender::Baseline | Contender::BaselineHeavy => {
@@ -214,8 +214,8 @@ impl Contenders {
         Ok((Some(process), address))
     }
 
-    fn yardstick(&self, who: Contender, program: &str, more: &[&str]) -> Result<Process> {
-        yardstick::start(&who.name(), program, more, self.upstream.address, &self.scratch)
+    fn baseline(&self, who: Contender, program: &str, more: &[&str]) -> Result<Process> {
+        baseline::start(&who.name(), program, more, self.upstream.address, &self.scratch)
     }
 
     fn gateway(&self, who: Contender, store: &str, sections: &str) -> Result<Process> {

@@ -6,7 +6,7 @@ use oncegate_test_support::findings::{Finding, Limit, Spread};
 use crate::gateway::{self, Setup};
 use crate::load::LoadRun;
 use crate::trials::Trial;
-use crate::{nginx, yardstick};
+use crate::{baseline, nginx};
 
 const SMALL: &str = "--keys fresh --rate 500";
 const SMALL_REQUESTS: f64 = 1_500.0;
@@ -61,7 +61,7 @@ fn percentiles(trial: &Trial<'_>, way: LargeTarget) -> Result<Vec<(f64, f64)>> {
     let more = &format!("{IMPORTS}endpoints = [\"http://{}\"]\n", imports.address);
     let setup = Setup { name: "fairness", store: &redis.url(), more, ..Setup::default() };
     let gateway = &gateway::start(&setup, upstream.address, trial.scratch)?;
-    let proxy = &yardstick::start("proxy", "hproxy", &[], imports.address, trial.scratch)?;
+    let proxy = &baseline::start("proxy", "hproxy", &[], imports.address, trial.scratch)?;
     let p99_us = |label: String| -> Result<f64> {
         let load =
             format!("{SMALL} --requests {:.0} --label {label}", SMALL_REQUESTS * trial.share);

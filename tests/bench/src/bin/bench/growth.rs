@@ -14,7 +14,7 @@ use crate::gateway::{self, Setup, sibling_program};
 use crate::load::{Report, spawn_piped};
 use crate::process::Process;
 use crate::trials::Trial;
-use crate::{nginx, yardstick};
+use crate::{baseline, nginx};
 
 /// The slope of linear growth, plus measurement noise.
 const LINEAR: f64 = 1.1;
@@ -131,7 +131,7 @@ fn under_way(size: u64, trial: &Trial<'_>, upstream: SocketAddr, redis: &str) ->
     let scratch = trial.scratch.join("floor");
     let upstream = nginx::upstream(&scratch)?;
     let floor =
-        yardstick::start("floor", "gwfloor", &["--redis", redis], upstream.address, &scratch)?;
+        baseline::start("floor", "gwfloor", &["--redis", redis], upstream.address, &scratch)?;
     let pair = |number| -> Result<(f64, f64)> {
         Ok((UNDER_WAY.turn_us(size, &gateway, number)?, UNDER_WAY.turn_us(size, &floor, number)?))
     };

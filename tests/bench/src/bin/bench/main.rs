@@ -8,6 +8,7 @@
 
 mod answers;
 mod bare;
+mod baseline;
 mod budget;
 mod capacity;
 mod compression;
@@ -36,7 +37,6 @@ mod targets;
 mod trials;
 mod versions;
 mod wire;
-mod yardstick;
 
 use std::collections::BTreeSet;
 use std::env;

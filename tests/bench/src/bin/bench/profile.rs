@@ -12,7 +12,7 @@ use oncegate_test_support::findings::Spread;
 use crate::gateway::{self, Setup, sibling_program};
 use crate::load::LoadRun;
 use crate::process::Process;
-use crate::{nginx, yardstick};
+use crate::{baseline, nginx};
 
 /// Name, and arguments of `loadgen`. `TURN` makes keys new.
 const LOADS: [(&str, &str); 2] = [
@@ -40,13 +40,8 @@ pub(crate) fn print(scratch: &Path, rounds: usize) -> Result<()> {
     let redis = oncegate_test_support::redis::RedisServer::start();
     let setup = Setup { name: "profiled", store: &redis.url(), ..Setup::default() };
     let gateway = &gateway::start(&setup, upstream.address, scratch)?;
-    let floor = &yardstick::start(
-        "floor",
-        "gwfloor",
-        &["--redis", setup.store],
-        upstream.address,
-        scratch,
-    )?;
+    let floor =
+        &baseline::start("floor", "gwfloor", &["--redis", setup.store], upstream.address, scratch)?;
     for (name, load) in LOADS {
         let turn = |number: usize| load.replace("TURN", &number.to_string());
         let pair = |number| Ok((cost_us(floor, &turn(number))?, cost_us(gateway, &turn(number))?));

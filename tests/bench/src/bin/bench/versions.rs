@@ -36,7 +36,7 @@ fn of_one(who: Contender) -> Vec<String> {
             vec![version_output("nginx", "nginx", "-v")]
         }
         Contender::Redis => Vec::new(),
-        // Yardsticks have the version of the gateway that they were built with.
+        // Baselines have the version of the gateway that they were built with.
         Contender::Hproxy
         | Contender::HproxyPerCore
         | Contender::GwfloorTls

@@ -11,7 +11,7 @@ use super::declared::Declared;
 
 /// What an answer shows of an execution, from the least to the most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Execution {
+pub(super) enum ShownExecution {
     NotShown,
     /// The request may have run, or may still run.
     Possible,
@@ -33,16 +33,16 @@ pub(super) struct Opinions {
 }
 
 /// Decides what an answer means. `execution` may parse the body, so it is called only for a release.
-pub(super) fn verdict(opinions: Opinions, execution: impl FnOnce() -> Execution) -> Judgement {
+pub(super) fn verdict(opinions: Opinions, execution: impl FnOnce() -> ShownExecution) -> Judgement {
     let Opinions { status, declared, .. } = opinions;
     match proposal(opinions) {
         // An inner gateway's "in progress" must not become the operation's answer.
         Judgement::Store if declared == Some(Declared::Refused) => Judgement::Unknown,
         judgement @ (Judgement::Store | Judgement::Unknown) => judgement,
         release @ Judgement::Release(_) => match execution().max(declared_execution(opinions)) {
-            Execution::NotShown => release,
-            Execution::Finished if !status.is_server_error() => Judgement::Store,
-            Execution::Finished | Execution::Possible => Judgement::Unknown,
+            ShownExecution::NotShown => release,
+            ShownExecution::Finished if !status.is_server_error() => Judgement::Store,
+            ShownExecution::Finished | ShownExecution::Possible => Judgement::Unknown,
         },
     }
 }
@@ -66,13 +66,13 @@ fn proposal(Opinions { status, by_plugin, listed, declared, usual }: Opinions) -
     }
 }
 
-fn declared_execution(Opinions { status, declared, .. }: Opinions) -> Execution {
+fn declared_execution(Opinions { status, declared, .. }: Opinions) -> ShownExecution {
     match declared {
-        Some(Declared::Copied | Declared::Unknown) => Execution::Possible,
+        Some(Declared::Copied | Declared::Unknown) => ShownExecution::Possible,
         // The head of a stream says `fresh` before the outcome is known.
-        Some(Declared::Executed) if !status.is_success() => Execution::Finished,
+        Some(Declared::Executed) if !status.is_success() => ShownExecution::Finished,
         Some(Declared::Executed | Declared::Released | Declared::Refused) | None => {
-            Execution::NotShown
+            ShownExecution::NotShown
         }
     }
 }
@@ -89,10 +89,12 @@ mod tests {
         let forbidden: StatusCode = "403".parse().expect("a status");
         for (by_plugin, listed) in meanings.into_iter().flat_map(|a| meanings.map(|b| (a, b))) {
             for declared in words.into_iter().chain([None]) {
-                for shown in [Execution::NotShown, Execution::Possible, Execution::Finished] {
+                for shown in
+                    [ShownExecution::NotShown, ShownExecution::Possible, ShownExecution::Finished]
+                {
                     let (status, usual) = (forbidden, Judgement::Release(Proof::Protocol));
                     let opinions = Opinions { status, by_plugin, listed, declared, usual };
-                    let may_be_free = shown == Execution::NotShown
+                    let may_be_free = shown == ShownExecution::NotShown
                         && declared.is_none_or(Declared::allows_retry)
                         && by_plugin.or(listed).is_none_or(|said| said == Meaning::Release);
                     assert_eq!(

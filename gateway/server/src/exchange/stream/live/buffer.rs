@@ -35,12 +35,12 @@ pub(crate) enum Piece {
 }
 
 pub(crate) struct Buffer {
-    state: Mutex<State>,
+    state: Mutex<BufferState>,
     /// Wakes the writer when a reader joins or leaves, or makes room.
     changed: Notify,
 }
 
-struct State {
+struct BufferState {
     bytes: VecDeque<u8>,
     /// The offset in the stream of the first of `bytes`.
     start: u64,
@@ -49,17 +49,17 @@ struct State {
     limit: usize,
     charge: Charge,
     /// Indexed by [`Reader::slot`].
-    readers: Vec<Option<Position>>,
+    readers: Vec<Option<ReadPosition>>,
     /// The last piece for the first reader, and for those that have joined.
     last: Option<[Piece; 2]>,
 }
 
-struct Position {
+struct ReadPosition {
     offset: u64,
     waker: Option<Waker>,
 }
 
-impl State {
+impl BufferState {
     fn end(&self) -> u64 {
         self.start + self.bytes.len() as u64
     }
@@ -117,14 +117,15 @@ impl State {
 impl Buffer {
     /// A buffer that is whole up to `limit` bytes, with its first reader.
     pub(crate) fn open(limit: usize, charge: Charge) -> (Writer, Reader) {
-        let readers = vec![Some(Position { offset: 0, waker: None })];
+        let readers = vec![Some(ReadPosition { offset: 0, waker: None })];
         let bytes = VecDeque::new();
-        let state = State { bytes, start: 0, is_whole: true, limit, charge, readers, last: None };
+        let state =
+            BufferState { bytes, start: 0, is_whole: true, limit, charge, readers, last: None };
         let buffer = Arc::new(Self { state: Mutex::new(state), changed: Notify::new() });
         (Writer(Arc::clone(&buffer)), Reader { buffer, slot: 0, offset: 0, has_joined: false })
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, BufferState> {
         self.state.lock()
     }
 
@@ -141,7 +142,7 @@ impl Buffer {
             state.readers.push(None);
             state.readers.len() - 1
         });
-        state.readers[slot] = Some(Position { offset, waker: None });
+        state.readers[slot] = Some(ReadPosition { offset, waker: None });
         self.changed.notify_one();
         Some(Reader { buffer: Arc::clone(self), slot, offset, has_joined: true })
     }
@@ -254,7 +255,7 @@ impl Reader {
         let to = state.bytes.len().min(from + PIECE_MAX);
         self.offset += (to - from) as u64;
         let waker = (from == to).then(|| cx.waker().clone());
-        state.readers[self.slot] = Some(Position { offset: self.offset, waker });
+        state.readers[self.slot] = Some(ReadPosition { offset: self.offset, waker });
         if from == to {
             let last = state.last.as_ref().map(|last| last[usize::from(self.has_joined)].clone());
             return last.map_or(Poll::Pending, Poll::Ready);

@@ -64,11 +64,11 @@ pub(crate) async fn cost(broker: &Broker, rounds: usize) -> Finding {
         let group = format!("fast-{round}");
         // Alternate the order, because the second run finds warm caches.
         if round % 2 == 0 {
-            by_hand.push(yardstick(broker, &group).await);
+            by_hand.push(baseline(broker, &group).await);
             own.push(ours(broker, &group).await);
         } else {
             own.push(ours(broker, &group).await);
-            by_hand.push(yardstick(broker, &group).await);
+            by_hand.push(baseline(broker, &group).await);
         }
     }
     let ratios = own.iter().zip(&by_hand).map(|(own, by_hand)| own / by_hand).collect();
@@ -84,7 +84,7 @@ async fn ours(broker: &Broker, group: &str) -> f64 {
     cost_of(consumer.pid(), &effect).await
 }
 
-async fn yardstick(broker: &Broker, group: &str) -> f64 {
+async fn baseline(broker: &Broker, group: &str) -> f64 {
     let effect = Effect::start(0);
     let group = format!("{group}-by-hand");
     let url = format!("{}/charges", effect.url());

@@ -1,7 +1,7 @@
 //! `make bench-events`: what `oncegate-events` costs and how fast it is, with a real PostgreSQL and a real
 //! Kafka.
 //!
-//! A relay carries rows to a topic. Then the consumer and its yardstick take turns, and each reads the whole
+//! A relay carries rows to a topic. Then the consumer and its baseline take turns, and each reads the whole
 //! topic as a group of its own.
 
 mod consumer;
@@ -30,7 +30,7 @@ struct Arguments {
     /// Targets to measure, such as E1,E3; all without this. E1, E2 and E4 also measure E3: it fills their topic.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
-    /// How often the consumer and its yardstick have their turns.
+    /// How often the consumer and its baseline have their turns.
     #[arg(long, default_value_t = 7)]
     rounds: usize,
 }
