@@ -17,6 +17,20 @@ pub(super) fn read(src: &Path) -> ImportGraph {
     sources.files.keys().map(|module| (module.clone(), imports(module))).collect()
 }
 
+/// The files whose items each file re-exports.
+pub(super) fn read_reexports(src: &Path) -> ImportGraph {
+    let sources = Sources::read(src);
+    let files_of = |source: &Source| {
+        source.reexports.values().map(|path| sources.defining_file(path).to_owned()).collect()
+    };
+    sources.files.iter().map(|(module, source)| (module.clone(), files_of(source))).collect()
+}
+
+/// The code of each file, without comments and tests.
+pub(super) fn read_code(src: &Path) -> BTreeMap<String, String> {
+    Sources::read(src).files.into_iter().map(|(module, source)| (module, source.code)).collect()
+}
+
 /// The files of one crate, by module path.
 struct Sources {
     files: BTreeMap<String, Source>,
@@ -29,6 +43,7 @@ struct Source {
     reexports: BTreeMap<String, String>,
     /// The full paths that the file uses.
     used: BTreeSet<String>,
+    code: String,
 }
 
 impl Sources {
@@ -136,7 +151,7 @@ impl Source {
                 used.extend(absolute(module, path, modules));
             }
         }
-        Self { reexports, used }
+        Self { reexports, used, code }
     }
 }
 

@@ -1,5 +1,5 @@
 //! The layers of `docs/internals/architecture.md`: a crate depends only on lower layers, the folders of
-//! the server have an order, and the modules of a crate have no import cycle.
+//! `server` and `policy` have an order, and the modules of a crate have no import cycle.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -22,6 +22,20 @@ const LAYERS: [&[&str]; 8] = [
 /// The folders of `gateway/server/src`. Each uses only those before it.
 const SERVER_FOLDERS: [&str; 8] =
     ["base", "rules", "telemetry", "records", "fleet", "exchange", "admin", "app"];
+
+/// The folders of `gateway/policy/src`. Each uses only those before it.
+const POLICY_FOLDERS: [&str; 10] = [
+    "values",
+    "matching",
+    "definitions",
+    "responses",
+    "routes",
+    "process",
+    "document",
+    "validate",
+    "loading",
+    "init",
+];
 
 /// The folders of `exchange` that the steps work with. Each uses only those before it, and no step.
 const BELOW_STEPS: &[&str] = &["request", "keys", "execution", "answer", "receipts"];
@@ -117,7 +131,6 @@ fn sibling_modules_have_no_import_cycle() {
 /// A module may only re-export such an item, to keep its released path.
 #[test]
 fn the_product_uses_nothing_that_is_kept_for_earlier_releases() {
-    let is_border = |module: &str| module.split("::").next().is_some_and(|it| BORDER.contains(&it));
     for name in LAYERS.concat() {
         let graph = import_graph::read(&repository().join("gateway").join(name).join("src"));
         for (importer, all) in graph.iter().filter(|(module, _)| !is_border(module)) {
@@ -130,17 +143,69 @@ fn the_product_uses_nothing_that_is_kept_for_earlier_releases() {
 #[test]
 fn a_folder_of_the_server_uses_only_those_before_it() {
     let graph = import_graph::read(&repository().join("gateway/server/src"));
-    let place = |module: &str| {
-        let folder = module.split("::").next().unwrap_or_default();
-        let place = SERVER_FOLDERS.iter().chain(&BORDER).position(|name| *name == folder);
-        place.unwrap_or_else(|| panic!("`{module}` is in none of {SERVER_FOLDERS:?}"))
-    };
-    for (importer, all) in graph.iter().filter(|(module, _)| !module.is_empty()) {
-        let own = place(importer);
-        for imported in all {
-            assert!(place(imported) <= own, "{importer} imports {imported}");
+    assert_eq!(upward_imports(&graph, &SERVER_FOLDERS), [""; 0]);
+}
+
+#[test]
+fn a_folder_of_policy_uses_and_reexports_only_those_before_it() {
+    let src = repository().join("gateway/policy/src");
+    assert_eq!(upward_imports(&import_graph::read(&src), &POLICY_FOLDERS), [""; 0]);
+    assert_eq!(upward_imports(&import_graph::read_reexports(&src), &POLICY_FOLDERS), [""; 0]);
+}
+
+#[test]
+fn an_upward_import_or_reexport_is_found() {
+    let src = tempfile::tempdir().expect("a directory");
+    let write = |file: &str, code: &str| fs::write(src.path().join(file), code).expect("written");
+    write("lib.rs", "mod routes;\nmod values;\nmod matching;");
+    write("routes.rs", "\nuse crate::values::Host;\npub struct Route(Host);");
+    write("values.rs", "\nuse crate::routes::Route;\npub struct Host(Route);");
+    write("matching.rs", "\npub use crate::routes::Route;");
+    let found = upward_imports(&import_graph::read(src.path()), &POLICY_FOLDERS);
+    assert_eq!(found, ["values imports routes"]);
+    let found = upward_imports(&import_graph::read_reexports(src.path()), &POLICY_FOLDERS);
+    assert_eq!(found, ["matching imports routes"]);
+}
+
+/// Every name at the root of `policy` comes from its module `released`.
+#[test]
+fn other_crates_take_the_types_of_policy_from_its_folders() {
+    let mut found = Vec::new();
+    for name in LAYERS.concat() {
+        let all = import_graph::read_code(&repository().join("gateway").join(name).join("src"));
+        for (module, code) in all.iter().filter(|(module, _)| !is_border(module)) {
+            for rest in code.split("oncegate_policy::").skip(1) {
+                if !rest.split([':', ';']).next().is_some_and(|it| POLICY_FOLDERS.contains(&it)) {
+                    found.push(format!("gateway/{name}: `{module}`"));
+                }
+            }
         }
     }
+    // `UpstreamClient` has a field for its released methods.
+    assert_eq!(found, ["gateway/http: `upstream`"]);
+}
+
+#[test]
+fn a_type_name_has_one_meaning_in_its_crate() {
+    let mut found = Vec::new();
+    for name in LAYERS.concat() {
+        let all = import_graph::read_code(&repository().join("gateway").join(name).join("src"));
+        let mut modules_by_type = BTreeMap::<&str, Vec<&str>>::new();
+        for (module, code) in
+            all.iter().filter(|(module, _)| !is_border(module) && !is_of_tests(module))
+        {
+            for defined in code.lines().filter_map(defined_type) {
+                modules_by_type.entry(defined).or_default().push(module);
+            }
+        }
+        modules_by_type.retain(|_, modules| modules.len() > 1);
+        found.extend(
+            modules_by_type
+                .iter()
+                .map(|(defined, all)| format!("gateway/{name}: {defined} in {all:?}")),
+        );
+    }
+    assert_eq!(found, [""; 0]);
 }
 
 #[test]
@@ -171,6 +236,39 @@ fn a_cycle_through_files_below_sibling_modules_is_found() {
     assert_eq!(cycles(&graph, |importer, imported| Some((importer, imported))), [""; 0]);
     let found = cycles(&graph, siblings);
     assert!(found.len() == 1 && found[0].starts_with("a::b, a::c import"), "{found:?}");
+}
+
+fn is_border(module: &str) -> bool {
+    module.split("::").next().is_some_and(|first| BORDER.contains(&first))
+}
+
+/// An oracle is a simple second implementation for tests, with the same names on purpose.
+fn is_of_tests(module: &str) -> bool {
+    module.split("::").any(|part| part == "tests" || part == "oracle")
+}
+
+/// The name of the type that this line defines, at the top level of its file.
+fn defined_type(line: &str) -> Option<&str> {
+    let line = if line.starts_with("pub") { line.split_once(' ')?.1 } else { line };
+    let rest =
+        ["struct ", "enum ", "trait ", "type "].iter().find_map(|it| line.strip_prefix(it))?;
+    rest.split(|c: char| !c.is_alphanumeric()).next()
+}
+
+/// The imports that lead from a folder to a later one.
+fn upward_imports(graph: &ImportGraph, folders: &[&str]) -> Vec<String> {
+    let place = |module: &str| {
+        let folder = module.split("::").next().unwrap_or_default();
+        let place = folders.iter().chain(&BORDER).position(|name| *name == folder);
+        place.unwrap_or_else(|| panic!("`{module}` is in none of {folders:?}"))
+    };
+    let mut found = Vec::new();
+    for (importer, all) in graph.iter().filter(|(module, _)| !module.is_empty()) {
+        let own = place(importer);
+        let upward = all.iter().filter(|imported| place(imported) > own);
+        found.extend(upward.map(|imported| format!("{importer} imports {imported}")));
+    }
+    found
 }
 
 /// Maps an import between two files to an edge of the graph that is searched for cycles.
