@@ -26,4 +26,4 @@ CREATE TABLE processed_event (
   digest bytea,
   PRIMARY KEY (event_id, consumer_id)
 );
-CREATE INDEX ON processed_event (processed_at);
+CREATE INDEX ON processed_event (consumer_id, processed_at);

@@ -8,6 +8,9 @@ use super::finding::SchemaError;
 use super::session::{Parameter, Session};
 use crate::sql::quoted_table;
 
+/// A UUID for statements that are rolled back.
+pub(crate) const SAMPLE_UUID: &str = "00000000-0000-4000-8000-000000000000";
+
 /// Each column, with domains resolved to their base types.
 const COLUMNS: &str = "\
 WITH RECURSIVE typed AS (
@@ -23,7 +26,8 @@ SELECT a.attname::text, format_type(typed.type, -1), format_type(a.atttypid, a.a
   required, coalesce(pg_get_expr(d.adbin, d.adrelid), value), a.attidentity <> '',
   ARRAY(SELECT enumlabel::text FROM pg_enum WHERE enumtypid = typed.type ORDER BY enumsortorder),
   coalesce((SELECT seqcache FROM pg_sequence
-    WHERE seqrelid = pg_get_serial_sequence($1, a.attname)::regclass), 1)
+    WHERE seqrelid = pg_get_serial_sequence($1, a.attname)::regclass), 1),
+  a.attgenerated = '' AND has_column_privilege(a.attrelid, a.attnum, 'INSERT')
 FROM typed JOIN pg_type t ON t.oid = typed.type AND t.typtype <> 'd'
   JOIN pg_attribute a ON a.attrelid = to_regclass($1) AND a.attnum = typed.attnum
   LEFT JOIN pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum
@@ -68,6 +72,8 @@ pub(crate) struct Column {
     pub(crate) labels: Vec<String>,
     /// How many numbers of its sequence a session takes at a time.
     pub(crate) sequence_cache: i64,
+    /// Whether this role may give it a value in an `INSERT`.
+    pub(crate) is_insertable: bool,
 }
 
 impl Column {
@@ -79,7 +85,7 @@ impl Column {
     /// A value of the column's type, as text, for statements that are rolled back.
     pub(crate) fn sample(&self) -> &str {
         match (self.base_type.as_str(), self.category.as_str()) {
-            ("uuid", _) => "00000000-0000-4000-8000-000000000000",
+            ("uuid", _) => SAMPLE_UUID,
             ("json" | "jsonb", _) | (_, "A") => "{}",
             (_, "D") => "now",
             _ => self.labels.first().map_or("0", String::as_str),
@@ -185,5 +191,6 @@ fn column(row: &Row) -> Column {
         is_identity: row.get(7),
         labels: row.get(8),
         sequence_cache: row.get(9),
+        is_insertable: row.get(10),
     }
 }

@@ -217,6 +217,21 @@ impl Broker {
         self.ask("consumer.group.ConsumerGroupCommand", &arguments);
     }
 
+    /// Tries to set the offset of a group without members. Only the group's coordinator accepts that.
+    pub fn try_set_offset(
+        &self,
+        group: &str,
+        topic: &str,
+        partition: usize,
+        offset: usize,
+    ) -> bool {
+        // OffsetCommit, without a generation, a member or a retention.
+        let request = Request::new(8, 2).text(group).short(-1).short(-1).text("").long(-1);
+        let request = request.int(1).text(topic).int(1).int(partition);
+        let request = request.long(offset.try_into().expect("a small number")).text("");
+        request.ask(self.address, 14 + topic.len()) == [0, 0]
+    }
+
     /// The offset that a group has committed, or -1. For a cluster of one broker.
     pub fn committed(&self, group: &str, topic: &str, partition: usize) -> i64 {
         // OffsetFetch.

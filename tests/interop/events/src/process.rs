@@ -137,6 +137,12 @@ impl EventsProcess {
         self.child.signal(signal);
     }
 
+    /// Sends SIGTERM, and waits until it has ended without an error.
+    pub async fn stop(mut self) {
+        self.signal(Signal::SIGTERM);
+        assert_eq!(self.exited().await.code(), Some(0));
+    }
+
     /// Waits until it has ended by itself.
     pub async fn exited(&mut self) -> ExitStatus {
         until("oncegate-events to end", async || {

@@ -3,7 +3,7 @@
 use tokio_postgres::types::Type;
 
 use super::values::{Payload, Values};
-use crate::database::catalog::{Column, Table};
+use crate::database::catalog::{Column, SAMPLE_UUID, Table};
 use crate::database::finding::{SchemaError, Severity, TableFindings};
 use crate::database::{Session, connect};
 use crate::relay::table::definition as outbox_definition;
@@ -12,6 +12,8 @@ use crate::sql::{delete_some, literal, quoted};
 
 /// Selects events that were processed more than `$1` seconds ago.
 const IS_OLD: &str = "processed_at < now() - make_interval(secs => $1)";
+/// The length of a UUID as text.
+const UUID_LENGTH: i32 = 36;
 
 /// The SQL that creates the table of processed events.
 pub(crate) fn definition(table: &str) -> String {
@@ -19,7 +21,7 @@ pub(crate) fn definition(table: &str) -> String {
         "CREATE TABLE {table} (\n  event_id text NOT NULL,\n  consumer_id text NOT NULL,\n  \
          processed_at timestamptz NOT NULL DEFAULT now(),\n  digest bytea,\n  \
          PRIMARY KEY (event_id, consumer_id)\n);\n\
-         CREATE INDEX ON {table} (processed_at);"
+         CREATE INDEX ON {table} (consumer_id, processed_at);"
     )
 }
 
@@ -30,6 +32,7 @@ pub(super) struct Tables {
     pub(super) process: String,
     /// Returns a row if another event had this id. `None` without the column `digest`.
     pub(super) compare: Option<String>,
+    /// Deletes only this consumer's ids. Others may share the table, and keep theirs for longer.
     pub(super) delete_old: String,
     /// Values that the columns' types accept.
     sample: Values,
@@ -53,6 +56,11 @@ impl<'a> Insert<'a> {
         if let Some(column) = self.table.column(name).filter(|column| !column.fills_itself()) {
             self.set(column, value);
         }
+    }
+
+    /// The expression for a column, if it gets a value.
+    fn value(&self, name: &str) -> Option<&str> {
+        self.values.iter().find(|(own, _)| own.name == name).map(|(_, value)| value.as_str())
     }
 
     /// The first of these columns that the table has.
@@ -106,13 +114,15 @@ impl Tables {
         let (id, name) = (mark.column(&["event_id"])?, mark.column(&["consumer_id"])?);
         (sample.id, sample.consumer) = (id.sample().to_owned(), consumer.outgoing.consumer.clone());
         let has_digest = mark.values.iter().any(|(column, _)| column.name == "digest");
+        let is_own_and_old = format!("consumer_id = {} AND {IS_OLD}", literal(&sample.consumer));
         let tables = Self {
             session,
             process: format!(
                 "WITH seen AS ({} ON CONFLICT (event_id, consumer_id) DO NOTHING RETURNING 1)\n\
-                 {} FROM seen RETURNING 1",
+                 {} FROM seen{} RETURNING 1",
                 mark.sql()?,
-                row.sql()?
+                row.sql()?,
+                unless_present(&row, &settings.layout)
             ),
             compare: has_digest.then(|| {
                 format!(
@@ -120,10 +130,21 @@ impl Tables {
                     processed.name, id.base_type, name.base_type
                 )
             }),
-            delete_old: delete_some(&processed.name, IS_OLD, "processed_at"),
+            delete_old: delete_some(&processed.name, &is_own_and_old, "processed_at"),
             sample,
         };
         tables.plan(&outbox, &processed, &mut findings).await?;
+        let row_id = settings.layout.column("id");
+        if !outbox.column(row_id).is_some_and(takes_derived_id) {
+            let text = format!(
+                "after a restore or a failover, an event that is read again gets another id in {}, and can run \
+                 twice. To prevent that, the column {} must have the type `uuid`, and the role must be allowed \
+                 to insert it",
+                outbox.name,
+                quoted(row_id)
+            );
+            findings.add(Severity::Warning, text);
+        }
         let is_pattern = consumer.topics.iter().any(|topic| topic.as_str().starts_with('^'));
         if !has_digest && (consumer.topics.len() > 1 || is_pattern) {
             let text = "events of different topics that have the same id count as one. With this column, \
@@ -221,7 +242,7 @@ fn mark_processed(table: &Table) -> Result<Insert<'_>, SchemaError> {
     Ok(insert)
 }
 
-/// The row in the outbox. It supplies what an ORM leaves to the application: id, status and times.
+/// The row in the outbox. It supplies the id, and what an ORM leaves to the application: status and times.
 fn outbox_row<'a>(
     table: &'a Table,
     layout: &Layout,
@@ -245,13 +266,42 @@ fn outbox_row<'a>(
     if let Some(column) = layout.trace_context.as_ref().and_then(|name| table.column(name)) {
         insert.set(column, "$7::json ->> 'traceparent'");
     }
-    let id = table.column(layout.column("id"));
-    if id.is_some_and(|id| id.base_type == "uuid" || id.category == "S") {
-        insert.set_default(layout.column("id"), "gen_random_uuid()");
+    if let Some(id) = table.column(layout.column("id")).filter(|id| takes_derived_id(id)) {
+        insert.set(id, "$8");
     }
+    sample.row_id = SAMPLE_UUID.to_owned();
     insert.set_default(layout.column("status"), &literal(&layout.pending));
     for (usual, value) in [("created_at", "now()"), ("next_at", "now()"), ("attempts", "0")] {
         insert.set_default(layout.column(usual), value);
     }
     Ok(insert)
+}
+
+/// Whether the consumer chooses the id of a row. Text with a default that makes no UUID keeps that
+/// default, because the application may rely on its format.
+fn takes_derived_id(id: &Column) -> bool {
+    let makes_uuids = id.default.as_ref().is_some_and(|default| default.contains("uuid"));
+    let is_free_text = id.category == "S"
+        && id.length_max.is_none_or(|max| max >= UUID_LENGTH)
+        && (makes_uuids || !id.fills_itself());
+    (id.base_type == "uuid" || is_free_text) && (id.is_insertable || !id.fills_itself())
+}
+
+/// The condition that skips an event whose row has outlived its processed id, as a parked row can. A
+/// unique index would refuse the same id, and the duplicate would become a dead letter.
+fn unless_present(row: &Insert<'_>, layout: &Layout) -> String {
+    let written = |usual: &str| {
+        let name = layout.column(usual);
+        row.value(name).map(|value| (quoted(name), value))
+    };
+    match (written("id"), written("payload")) {
+        (Some((id, own_id)), Some((payload, own_payload))) if row.table.is_wholly_readable => {
+            format!(
+                " WHERE NOT EXISTS (SELECT FROM {} o WHERE o.{id} = {own_id} \
+             AND o.{payload}::text IS NOT DISTINCT FROM ({own_payload})::text)",
+                row.table.name
+            )
+        }
+        (Some(_) | None, _) => String::new(),
+    }
 }

@@ -1,6 +1,7 @@
 //! What a record becomes in the two tables.
 
 use bytes::Bytes;
+use oncegate_core::hex;
 use sha2::{Digest as _, Sha256};
 use tokio_postgres::types::{IsNull, ToSql, Type, to_sql_checked};
 
@@ -21,6 +22,8 @@ pub(super) struct Values {
     pub(super) payload: Option<Payload>,
     /// A JSON object.
     headers: Option<String>,
+    /// See [`row_id`].
+    pub(super) row_id: String,
 }
 
 /// A payload as a parameter, without a copy.
@@ -66,6 +69,7 @@ impl Values {
             event_type: event_type.to_owned(),
             payload: record.payload.clone().map(Payload),
             headers: (!headers.is_empty()).then(|| serde_json::Value::Object(headers).to_string()),
+            row_id: row_id(&consumer.outgoing.consumer, id),
         }
     }
 
@@ -73,7 +77,7 @@ impl Values {
         self.payload.as_ref().map_or(0, |payload| payload.0.len())
     }
 
-    pub(super) fn list(&self) -> [Parameter<'_>; 7] {
+    pub(super) fn list(&self) -> [Parameter<'_>; 8] {
         [
             (&self.id, Type::TEXT),
             (&self.consumer, Type::TEXT),
@@ -82,13 +86,38 @@ impl Values {
             (&self.event_type, Type::TEXT),
             (&self.payload, Type::BYTEA),
             (&self.headers, Type::TEXT),
+            (&self.row_id, Type::TEXT),
         ]
     }
+}
+
+/// The id of an event's outbox row, from which a relay makes the idempotency key. It depends only on
+/// the event and its consumer, so a row that a restore has lost gets the same key when it is written
+/// again.
+///
+/// It is a UUID of version 8 (RFC 9562). Changing this function would give events new keys.
+fn row_id(consumer: &str, event_id: &str) -> String {
+    let mut digest = Sha256::new();
+    for part in ["oncegate-events row", consumer, event_id] {
+        digest.update((part.len() as u64).to_be_bytes());
+        digest.update(part);
+    }
+    let mut bytes = digest.finalize();
+    bytes[6] = bytes[6] & 0x0f | 0x80;
+    bytes[8] = bytes[8] & 0x3f | 0x80;
+    [0..4, 4..6, 6..8, 8..10, 10..16].map(|group| hex(&bytes[group])).join("-")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_id_of_a_row_follows_from_its_event_and_its_consumer_and_never_changes() {
+        assert_eq!(row_id("billing", "e-1"), "cece8f6f-4845-855f-9c21-61dea26ee8c2");
+        assert_ne!(row_id("billing", "e-1"), row_id("mail", "e-1"));
+        assert_ne!(row_id("ab", "c"), row_id("a", "bc"));
+    }
 
     #[test]
     fn a_binary_key_becomes_hex() {

@@ -27,6 +27,11 @@ impl Request {
         self
     }
 
+    pub(super) fn long(mut self, value: i64) -> Self {
+        self.0.extend(value.to_be_bytes());
+        self
+    }
+
     pub(super) fn text(self, value: &str) -> Self {
         let mut request = self.short(value.len().try_into().expect("a short text"));
         request.0.extend(value.as_bytes());

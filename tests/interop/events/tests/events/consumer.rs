@@ -257,17 +257,18 @@ async fn a_consumer_with_a_database_writes_each_event_once() {
 /// Rows of different partitions have the same `ctid`. An event that is forgotten too early runs again.
 #[tokio::test]
 #[ignore = "needs Kafka and PostgreSQL: make events-test"]
-async fn forgetting_old_events_leaves_recent_events_of_other_partitions() {
+async fn forgetting_old_events_leaves_those_of_other_partitions_and_other_consumers() {
     let world = World::start().await;
     let server = Postgres::start().await;
     let billing = database(&server, "billing").await;
     let partitioned = "
         ALTER TABLE processed_event RENAME TO plain;
-        CREATE TABLE processed_event (LIKE plain INCLUDING ALL) PARTITION BY LIST (consumer_id);
-        CREATE TABLE of_shipping PARTITION OF processed_event FOR VALUES IN ('shipping');
-        CREATE TABLE of_billing PARTITION OF processed_event FOR VALUES IN ('billing');
-        INSERT INTO processed_event SELECT n, 'shipping', now() - interval '10 years' FROM generate_series(1, 3) n;
-        INSERT INTO processed_event SELECT n, 'billing', now() FROM generate_series(1, 3) n";
+        CREATE TABLE processed_event (LIKE plain INCLUDING ALL) PARTITION BY RANGE (event_id);
+        CREATE TABLE earlier PARTITION OF processed_event FOR VALUES FROM ('1') TO ('4');
+        CREATE TABLE later PARTITION OF processed_event DEFAULT;
+        INSERT INTO processed_event SELECT n, 'billing', now() - interval '10 years' FROM generate_series(1, 3) n;
+        INSERT INTO processed_event SELECT n, 'billing', now() FROM generate_series(4, 6) n;
+        INSERT INTO processed_event VALUES (7, 'shipping', now() - interval '10 years')";
     billing.batch_execute(partitioned).await.expect("the table can be made");
     let configuration = format!(
         "[database]\nurl = {:?}\n[kafka]\nbrokers = [{:?}]\n\
@@ -277,8 +278,8 @@ async fn forgetting_old_events_leaves_recent_events_of_other_partitions() {
     );
     let _consumer = EventsProcess::start(&configuration).await;
     until("the old events to be forgotten", async || {
-        (rows(&billing, "of_shipping").await == 0).then_some(())
+        (rows(&billing, "earlier").await == 0).then_some(())
     })
     .await;
-    assert_eq!(rows(&billing, "of_billing").await, 3);
+    assert_eq!(rows(&billing, "later").await, 4);
 }

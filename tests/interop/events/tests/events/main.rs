@@ -15,6 +15,7 @@ mod offsets;
 mod outbox;
 mod records;
 mod relay;
+mod restore;
 mod table_check;
 mod takeover;
 mod time;
