@@ -41,6 +41,7 @@ plugins:
         guide/conformance.md#add-a-case: internals/extending.md#add-a-conformance-case
         guide/events-kafka.md#upgrading-from-020: guide/events-operations.md#repeated-headers-in-kafka
         guide/events.md#run-it: guide/events-operations.md#run-it
+        guide/events.md#what-an-answer-means: guide/events.md#what-a-response-means
         guide/policies.md#at-most-once-or-exactly-once: guarantees.md#the-promise
         guide/policies.md#change-a-policy: operations/changing.md
         guide/policies.md#refusals-that-come-after-the-work: reference/statuses.md#refusals-that-come-after-the-work

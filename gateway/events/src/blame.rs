@@ -1,8 +1,9 @@
-//! Tells one bad event from a failure of all events.
+//! Decides whose fault a failure is, and what the job does about it. Only an event's own fault sets it
+//! aside.
 //!
-//! An event is set aside only if it fails before and after a delivery of another event. That
-//! delivery must have begun after the first of these failures: a call that began earlier can end
-//! well during an outage.
+//! Where the cause is not clear, an event is set aside only if it fails before and after a delivery
+//! of another event. That delivery must have begun after the first of these failures: a call that
+//! began earlier can end well during an outage.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -19,6 +20,28 @@ const FAILURES_MIN: u32 = 5;
 const REFUSED_MAX: usize = 100;
 /// and the first of them this long ago.
 const REFUSED_FOR_MAX: Duration = Duration::from_secs(30);
+/// A job that has worked stops when its settings have been refused for this long. A restart may be
+/// needed then, because credentials are read at startup.
+const MISCONFIGURED_FOR_MAX: Duration = Duration::from_secs(120);
+/// The delay for an operation that is still running, if the gateway sends no `Retry-After`.
+const RUNNING_RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// What a job does with an event after an attempt.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Decision {
+    /// It has had its effect.
+    Done,
+    /// Ask again after this delay. Not a failure.
+    Running(Duration),
+    /// Retry with the same key after this delay.
+    Wait(Duration, String),
+    /// Park its row, or write its dead letter.
+    SetAside(String),
+    /// No event can be delivered. This one is sent again when the job runs again.
+    Stop(String),
+    /// No event can be delivered safely, and this one must not be sent again.
+    SetAsideAndStop(String),
+}
 
 /// What one job knows about its recent attempts.
 #[derive(Debug, Default)]
@@ -30,6 +53,8 @@ struct Evidence {
     delivered: HashMap<String, Instant>,
     /// When the first event was refused, and how many were, before any delivery.
     refused: Option<(Instant, usize)>,
+    /// Since when each route has refused the settings.
+    misconfigured: HashMap<String, Instant>,
 }
 
 /// One attempt, with the evidence from before it began.
@@ -64,35 +89,51 @@ impl Blame {
         Attempt { route, began, failures, has_route_delivered, has_job_delivered }
     }
 
-    /// Decides what a verdict means. It never returns [`Verdict::Suspect`]. `is_old` says whether
-    /// the event is older than `park_after` or `dead_letter_after`.
-    pub(crate) fn end(&self, attempt: Attempt<'_>, verdict: Verdict, is_old: bool) -> Verdict {
+    /// Decides what a verdict means. `is_old` says whether the event is older than `park_after` or
+    /// `dead_letter_after`.
+    pub(crate) fn decide(&self, attempt: Attempt<'_>, verdict: Verdict, is_old: bool) -> Decision {
+        let wait = |after: Option<Duration>, reason| {
+            Decision::Wait(backoff(attempt.failures).max(after.unwrap_or_default()), reason)
+        };
         match verdict {
             Verdict::Done => {
-                let delivered = &mut self.evidence().delivered;
-                match delivered.get_mut(attempt.route) {
-                    Some(latest) => *latest = attempt.began.max(*latest),
-                    None => drop(delivered.insert(attempt.route.to_owned(), attempt.began)),
-                }
-                Verdict::Done
+                self.note_delivery(&attempt);
+                Decision::Done
             }
-            Verdict::Retry(_, reason)
+            Verdict::Running(after) => Decision::Running(after.unwrap_or(RUNNING_RETRY_DELAY)),
+            Verdict::Reject(reason) => Decision::SetAside(reason),
+            Verdict::Failed(_, reason)
                 if is_old && attempt.failures >= FAILURES_MIN && attempt.has_route_delivered =>
             {
-                Verdict::Reject(reason)
+                Decision::SetAside(reason)
             }
-            Verdict::Suspect(reason) if attempt.has_job_delivered => Verdict::Reject(reason),
-            Verdict::Suspect(reason) if self.are_all_refused(&attempt) => {
-                let reason =
-                    format!("{REFUSED_MAX} events were refused and none delivered: {reason}");
-                Verdict::Stop { is_done: false, reason }
-            }
-            Verdict::Suspect(reason) => Verdict::Retry(None, reason),
-            Verdict::Retry(..)
-            | Verdict::Running(_)
-            | Verdict::Reject(_)
-            | Verdict::Stop { .. } => verdict,
+            Verdict::Suspect(reason) if attempt.has_job_delivered => Decision::SetAside(reason),
+            Verdict::Suspect(reason) if self.are_all_refused(&attempt) => Decision::Stop(format!(
+                "{REFUSED_MAX} events were refused and none delivered: {reason}"
+            )),
+            Verdict::Misconfigured(reason) if !self.may_pass(&attempt) => Decision::Stop(reason),
+            Verdict::Unguarded(reason) => Decision::SetAsideAndStop(reason),
+            Verdict::Suspect(reason) | Verdict::Misconfigured(reason) => wait(None, reason),
+            Verdict::Unreachable(after, reason)
+            | Verdict::Busy(after, reason)
+            | Verdict::Failed(after, reason) => wait(after, reason),
         }
+    }
+
+    fn note_delivery(&self, attempt: &Attempt<'_>) {
+        let Evidence { delivered, misconfigured, .. } = &mut *self.evidence();
+        misconfigured.remove(attempt.route);
+        match delivered.get_mut(attempt.route) {
+            Some(latest) => *latest = attempt.began.max(*latest),
+            None => drop(delivered.insert(attempt.route.to_owned(), attempt.began)),
+        }
+    }
+
+    /// Whether a refusal of the settings may be temporary, because they have worked until recently.
+    fn may_pass(&self, attempt: &Attempt<'_>) -> bool {
+        let Evidence { delivered, misconfigured, .. } = &mut *self.evidence();
+        let since = misconfigured.entry(attempt.route.to_owned()).or_insert(attempt.began);
+        delivered.contains_key(attempt.route) && since.elapsed() < MISCONFIGURED_FOR_MAX
     }
 
     fn are_all_refused(&self, attempt: &Attempt<'_>) -> bool {
@@ -113,7 +154,7 @@ mod tests {
     use super::*;
 
     fn failure() -> Verdict {
-        Verdict::Retry(None, "503".to_owned())
+        Verdict::Failed(None, "503".to_owned())
     }
 
     fn forbidden() -> Verdict {
@@ -121,15 +162,15 @@ mod tests {
     }
 
     fn is_set_aside(blame: &Blame, failures: u32, verdict: Verdict, is_old: bool) -> bool {
-        matches!(blame.end(blame.begin("a", failures), verdict, is_old), Verdict::Reject(_))
+        matches!(blame.decide(blame.begin("a", failures), verdict, is_old), Decision::SetAside(_))
     }
 
     #[tokio::test(start_paused = true)]
     async fn an_old_event_is_set_aside_when_its_route_delivers_between_its_failures() {
         let blame = Blame::default();
-        blame.end(blame.begin("b", 0), Verdict::Done, false);
+        blame.decide(blame.begin("b", 0), Verdict::Done, false);
         assert!(!is_set_aside(&blame, 5, failure(), true), "only another route works");
-        blame.end(blame.begin("a", 0), Verdict::Done, false);
+        blame.decide(blame.begin("a", 0), Verdict::Done, false);
         assert!(!is_set_aside(&blame, 4, failure(), true));
         assert!(!is_set_aside(&blame, 5, failure(), false));
         assert!(is_set_aside(&blame, 5, failure(), true));
@@ -140,18 +181,42 @@ mod tests {
         let blame = Blame::default();
         let slow = blame.begin("a", 0);
         advance(backoff(4)).await;
-        blame.end(slow, Verdict::Done, false);
+        blame.decide(slow, Verdict::Done, false);
         assert!(!is_set_aside(&blame, 5, failure(), true), "that call began before the outage");
         let hanging = blame.begin("a", 5);
-        blame.end(blame.begin("a", 0), Verdict::Done, false);
-        assert_eq!(blame.end(hanging, failure(), true), failure(), "the outage has just ended");
+        blame.decide(blame.begin("a", 0), Verdict::Done, false);
+        let decision = blame.decide(hanging, failure(), true);
+        assert!(matches!(decision, Decision::Wait(..)), "the outage has just ended");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_rate_limit_or_a_proxy_sets_nothing_aside_while_others_get_through() {
+        let blame = Blame::default();
+        blame.decide(blame.begin("a", 0), Verdict::Done, false);
+        assert!(!is_set_aside(&blame, 9, Verdict::Busy(None, "429".to_owned()), true));
+        assert!(!is_set_aside(&blame, 9, Verdict::Unreachable(None, "500".to_owned()), true));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn settings_that_have_worked_are_retried_for_a_while() {
+        let blame = Blame::default();
+        let stops = || {
+            let refused = Verdict::Misconfigured("401".to_owned());
+            matches!(blame.decide(blame.begin("a", 0), refused, true), Decision::Stop(_))
+        };
+        assert!(stops(), "they have never worked");
+        advance(MISCONFIGURED_FOR_MAX).await;
+        blame.decide(blame.begin("a", 0), Verdict::Done, false);
+        assert!(!stops());
+        advance(MISCONFIGURED_FOR_MAX).await;
+        assert!(stops());
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_forbidden_event_is_set_aside_once_another_is_delivered() {
         let blame = Blame::default();
         assert!(!is_set_aside(&blame, 3, forbidden(), true));
-        blame.end(blame.begin("b", 0), Verdict::Done, false);
+        blame.decide(blame.begin("b", 0), Verdict::Done, false);
         assert!(!is_set_aside(&blame, 0, forbidden(), false), "the right may just have been lost");
         assert!(is_set_aside(&blame, 1, forbidden(), false));
     }
@@ -161,8 +226,8 @@ mod tests {
         let blame = Blame::default();
         let stops = |failures| {
             matches!(
-                blame.end(blame.begin("a", failures), forbidden(), false),
-                Verdict::Stop { .. }
+                blame.decide(blame.begin("a", failures), forbidden(), false),
+                Decision::Stop(_)
             )
         };
         assert!(!(1..REFUSED_MAX).any(|_| stops(0)));

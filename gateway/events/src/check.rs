@@ -12,7 +12,7 @@ use tokio::task::spawn_blocking;
 
 use self::broker::BrokerCheck;
 use self::findings::Findings;
-use self::routes::dedup_windows;
+use self::routes::{compare_lifetimes, dedup_windows};
 use self::tables::{check_table, check_tables};
 use crate::settings::{Destination, Kafka, Settings};
 
@@ -32,7 +32,9 @@ pub(crate) async fn check(settings: Settings, is_online: bool) -> anyhow::Result
     };
     for relay in settings.relays {
         let job = format!("relay.{}", relay.name);
-        dedup_windows(&job, &relay.destination, policy.as_ref(), &mut findings);
+        let routes = dedup_windows(&job, &relay.destination, policy.as_ref(), &mut findings);
+        let times = [("park_after", relay.park_after), ("return_after", relay.return_after)];
+        compare_lifetimes(&job, &times, &routes, &mut findings);
         if let Destination::Topic { kafka, topic } = relay.destination.clone() {
             let check = move |broker: &mut BrokerCheck, kafka: &Kafka| broker.relay(kafka, &topic);
             check_broker(&job, (kafka, None), is_online.then_some(check), &mut findings).await?;
@@ -45,6 +47,8 @@ pub(crate) async fn check(settings: Settings, is_online: bool) -> anyhow::Result
         let job = format!("consumer.{}", consumer.name);
         let mut dedup_windows =
             dedup_windows(&job, &consumer.destination, policy.as_ref(), &mut findings);
+        let times = [("dead_letter_after", consumer.dead_letter_after)];
+        compare_lifetimes(&job, &times, &dedup_windows, &mut findings);
         if is_online {
             dedup_windows.extend(check_tables(&job, &consumer, &mut findings).await?);
         }

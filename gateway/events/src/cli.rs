@@ -190,8 +190,14 @@ async fn parked(arguments: Parked) -> Result<(), Failure> {
     let mut outbox = Outbox::new(find_job("relay", relays, &arguments.relay, |own| &own.name)?);
     if arguments.return_all || !arguments.r#return.is_empty() {
         let ids = (!arguments.return_all).then_some(arguments.r#return.as_slice());
-        let returned = outbox.return_parked(ids).await?;
+        let (returned, left_out) = outbox.return_parked(ids).await?;
         writeln!(output(), "{returned} rows are due again")?;
+        if left_out > 0 {
+            print_stderr(format_args!(
+                "{left_out} rows stay parked, because they may have run and would run again. Check each with \
+                 your API, and name those that have not run with --return"
+            ));
+        }
         let named = arguments.r#return.iter().collect::<BTreeSet<_>>().len() as u64;
         if returned < named {
             print_stderr(format_args!("{} of these ids are not parked", named - returned));

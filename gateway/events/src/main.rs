@@ -13,6 +13,7 @@ mod check;
 mod cli;
 mod consumer;
 mod database;
+mod doubt;
 mod escape;
 mod event;
 mod gateway_client;

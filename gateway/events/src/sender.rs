@@ -1,9 +1,12 @@
 //! Sends an event to its destination: a route of the gateway, or a topic.
 
-use tokio::time::{Instant, timeout_at};
+use std::time::Duration;
 
+use tokio::time::timeout_at;
+
+use crate::doubt::Doubt;
 use crate::event::Event;
-use crate::gateway_client::GatewayClient;
+use crate::gateway_client::{GatewayClient, Timing};
 use crate::kafka::{WriteError, Writer};
 use crate::outgoing::Outgoing;
 use crate::retention::DedupWindow;
@@ -19,17 +22,23 @@ pub(crate) struct Sender {
 
 enum Target {
     Routes(Box<GatewayClient>, Paths),
-    Topic(Writer, Template),
+    Topic(Box<Writer>, Template),
 }
 
 impl Sender {
-    pub(crate) fn new(destination: &Destination, outgoing: &Outgoing) -> anyhow::Result<Self> {
+    /// `learning` is for [`GatewayClient::new`].
+    pub(crate) fn new(
+        destination: &Destination,
+        outgoing: &Outgoing,
+        learning: Duration,
+    ) -> anyhow::Result<Self> {
         let target = match destination {
-            Destination::Routes { gateway, paths } => {
-                Target::Routes(Box::new(GatewayClient::new(gateway)?), paths.clone())
-            }
+            Destination::Routes { gateway, paths } => Target::Routes(
+                Box::new(GatewayClient::new(gateway, paths, learning)?),
+                paths.clone(),
+            ),
             Destination::Topic { kafka, topic } => {
-                Target::Topic(Writer::new(kafka)?, topic.clone())
+                Target::Topic(Box::new(Writer::new(kafka)?), topic.clone())
             }
             Destination::Outbox(_) => anyhow::bail!("an outbox is written, not sent to"),
         };
@@ -55,19 +64,26 @@ impl Sender {
     }
 
     /// Makes one attempt. All attempts for an event are identical.
-    pub(crate) async fn send(&self, event: &Event<'_>, deadline: Instant) -> Verdict {
+    pub(crate) async fn send(
+        &self,
+        event: &Event<'_>,
+        timing: Timing,
+        doubt: &mut Doubt,
+    ) -> Verdict {
         match &self.target {
             Target::Routes(client, paths) => match paths.of(event.event_type) {
-                Some(route) => client.send(event, route, &self.outgoing, deadline).await,
+                Some(route) => client.send(event, (route, &self.outgoing), timing, doubt).await,
                 None => {
                     Verdict::Reject(format!("no path for events of type {:?}", event.event_type))
                 }
             },
             // If the write succeeds after the timeout, the retry is a duplicate with the same id.
             Target::Topic(writer, topic) => {
-                match timeout_at(deadline, self.write(writer, topic, event)).await {
+                match timeout_at(timing.deadline, self.write(writer, topic, event)).await {
                     Ok(written) => written.unwrap_or_else(Verdict::Reject),
-                    Err(_) => Verdict::Retry(None, "Kafka did not confirm it in time".to_owned()),
+                    Err(_) => {
+                        Verdict::Unreachable(None, "Kafka did not confirm it in time".to_owned())
+                    }
                 }
             }
         }
@@ -99,10 +115,10 @@ impl Sender {
                 Verdict::Suspect(reason)
             }
             Err(WriteError::Transient(reason) | WriteError::NoTopic(reason)) => {
-                Verdict::Retry(None, reason)
+                Verdict::Unreachable(None, reason)
             }
             Err(WriteError::Fatal(reason) | WriteError::Forbidden(reason)) => {
-                Verdict::Stop { is_done: false, reason }
+                Verdict::Misconfigured(reason)
             }
         })
     }

@@ -1,4 +1,4 @@
-//! Decides from the gateway's response what to do with an event.
+//! What became of one attempt, and how that is read from the gateway's response.
 //!
 //! It reads `Idempotency-Status` and `Idempotency-Retry`, which a guarded route sends. The event
 //! keeps its key in every case.
@@ -8,73 +8,132 @@ use std::time::Duration;
 use http::{HeaderMap, StatusCode, header};
 use httpdate::parse_http_date;
 
-/// What to do with the event.
+/// A longer `Retry-After` is not followed. It is usually a timestamp, or in milliseconds.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(86_400);
+
+/// What became of an attempt. [`Blame`](crate::blame::Blame) decides what the job does about it.
+/// A duration is the delay that the destination has asked for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     /// The event has had its effect.
     Done,
-    /// An execution is in progress: retry after this delay. Not a failure.
+    /// An execution is in progress. Not a failure.
     Running(Option<Duration>),
-    /// It did not run, or the outcome is unknown: retry with the same key, after a backoff.
-    Retry(Option<Duration>, String),
-    /// It was refused and did not run. The cause may be this event, or may concern all:
-    /// [`Blame`](crate::blame::Blame) decides.
+    /// The destination cannot be reached or used, or a proxy has responded in its place.
+    Unreachable(Option<Duration>, String),
+    /// The gateway or the service takes no event at the moment, for example because of a rate limit.
+    Busy(Option<Duration>, String),
+    /// It has failed, or its outcome is unknown. Another attempt may succeed.
+    Failed(Option<Duration>, String),
+    /// It was refused and did not run. The cause may be this event, or may concern all.
     Suspect(String),
     /// This event can never be delivered.
     Reject(String),
-    /// No event can be delivered, because the settings are wrong. `is_done` says whether this one
-    /// had its effect anyway.
-    Stop { is_done: bool, reason: String },
+    /// It was refused, as every event would be with these settings.
+    Misconfigured(String),
+    /// It got a success that the gateway has not confirmed. If it has run, it would run again.
+    Unguarded(String),
 }
 
-/// Classifies a response. `code` is the problem code from its body. `is_fixed` says whether all
-/// events of this route have the same method and path.
+/// What a job knows about the route of a request.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RouteFacts {
+    /// Whether all its events have the same method and path.
+    pub(crate) is_fixed: bool,
+    /// Whether the policy or an earlier response has shown that the gateway guards it.
+    pub(crate) is_guarded: bool,
+}
+
+/// What a response shows about the executions of an event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Certainty {
+    /// The gateway has a final response, or has freed the key.
+    Resolved,
+    /// This attempt or an earlier one may have run.
+    InDoubt,
+    /// This attempt did not run. The response says nothing about earlier ones.
+    Unchanged,
+}
+
+/// The value of `Idempotency-Status`, if a guarded route has responded.
+pub(crate) fn outcome(headers: &HeaderMap) -> Option<&str> {
+    let outcome = headers.get("idempotency-status")?.to_str().ok();
+    outcome.filter(|outcome| !["passed", "pass-failed", "no-route"].contains(outcome))
+}
+
+/// Classifies a response. `code` is the problem code from its body.
 pub(crate) fn verdict(
     status: StatusCode,
     headers: &HeaderMap,
     code: Option<&str>,
-    is_fixed: bool,
+    route: RouteFacts,
 ) -> Verdict {
     let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
-    let (outcome, retry) = (text("idempotency-status"), text("idempotency-retry"));
+    let (outcome, retry) = (outcome(headers), text("idempotency-retry"));
     let after = retry_after(headers);
     let describe = || {
-        let parts = [Some(status.as_str()), outcome, code].into_iter().flatten();
+        let parts = [Some(status.as_str()), text("idempotency-status"), code].into_iter().flatten();
         format!("the gateway answered {}", parts.collect::<Vec<_>>().join(" "))
     };
-    let has_no_route = code == Some("no-route") || outcome == Some("no-route");
-    if status == StatusCode::UNAUTHORIZED || code == Some("key-missing") || has_no_route && is_fixed
+    let not_guarded = || format!("{}: no guarded route answers there", describe());
+    let has_no_route = code == Some("no-route") || text("idempotency-status") == Some("no-route");
+    if status == StatusCode::UNAUTHORIZED
+        || code == Some("key-missing")
+        || has_no_route && route.is_fixed
     {
-        return Verdict::Stop { is_done: false, reason: describe() };
+        return Verdict::Misconfigured(describe());
     }
     // Without an outcome, these come from the gateway's listener or from a proxy in front of it.
     let is_too_large = outcome.is_none() && matches!(status.as_u16(), 413 | 414 | 431);
     if status == StatusCode::FORBIDDEN || has_no_route || is_too_large {
         return Verdict::Suspect(describe());
     }
+    // A success without an outcome can also come from an API behind an unguarded route, where each
+    // retry would run. So it counts as a proxy's only if it is a web page, on a route that was guarded.
+    let is_page = text("content-type").is_some_and(|kind| kind.starts_with("text/html"));
+    let is_from_proxy = status.is_server_error()
+        || matches!(status.as_u16(), 408 | 429)
+        || status.is_success() && is_page && route.is_guarded;
+    let is_not_now = status == StatusCode::TOO_MANY_REQUESTS || after.is_some();
     match outcome {
-        None | Some("passed" | "pass-failed") if retry.is_none() && is_transient(status) => {
-            // From a proxy in front of the gateway, so it says nothing about the route.
-            Verdict::Retry(after, describe())
+        None if retry == Some("same-key") => Verdict::Busy(after, describe()),
+        None if retry.is_some() && !route.is_fixed => Verdict::Suspect(describe()),
+        None if retry.is_none() && is_from_proxy => {
+            let reason = format!(
+                "the response {} is not from a guarded route of the gateway",
+                status.as_str()
+            );
+            Verdict::Unreachable(after, reason)
         }
-        None if retry == Some("same-key") => Verdict::Retry(after, describe()),
-        None if retry.is_some() && !is_fixed => Verdict::Suspect(describe()),
-        None | Some("passed" | "pass-failed") => Verdict::Stop {
-            is_done: status.is_success(),
-            reason: format!("{}: no guarded route answers there", describe()),
-        },
+        None if status.is_success() => Verdict::Unguarded(not_guarded()),
+        None => Verdict::Misconfigured(not_guarded()),
         Some("tombstone") => Verdict::Done,
         Some("in-progress" | "still-running") => Verdict::Running(after),
-        Some("released" | "unknown" | "unconfirmed") => Verdict::Retry(after, describe()),
+        Some("released") if is_not_now || retry.is_some() => Verdict::Busy(after, describe()),
+        Some("released" | "unknown" | "unconfirmed") => Verdict::Failed(after, describe()),
         Some(_) if status.is_success() => Verdict::Done,
-        Some(_) if retry == Some("same-key") => Verdict::Retry(after, describe()),
+        // A plugin may fail for one event only.
+        Some("plugin-error" | "internal") if retry == Some("same-key") => {
+            Verdict::Failed(after, describe())
+        }
+        Some(_) if retry == Some("same-key") => Verdict::Busy(after, describe()),
         Some(_) => Verdict::Reject(describe()),
     }
 }
 
-/// Statuses with which proxies report temporary failures.
-fn is_transient(status: StatusCode) -> bool {
-    matches!(status.as_u16(), 408 | 429 | 502 | 503 | 504)
+/// Reads from a response whether its event may have run.
+pub(crate) fn certainty(status: StatusCode, headers: &HeaderMap) -> Certainty {
+    match outcome(headers) {
+        Some("released" | "fresh" | "not-stored" | "replayed" | "tombstone") => Certainty::Resolved,
+        Some(
+            "unknown" | "unconfirmed" | "in-progress" | "still-running" | "unprotected"
+            | "internal",
+        ) => Certainty::InDoubt,
+        Some(_) => Certainty::Unchanged,
+        None if status.is_client_error() => Certainty::Unchanged,
+        // A proxy may have forwarded the request before it failed.
+        None => Certainty::InDoubt,
+    }
 }
 
 /// How long the gateway keeps this record after its execution. The dates have whole seconds, so a
@@ -90,12 +149,14 @@ pub(crate) fn gateway_retention(headers: &HeaderMap) -> Option<Duration> {
 /// Parses seconds only: the gateway never sends a date.
 fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let seconds = headers.get(header::RETRY_AFTER)?.to_str().ok()?.parse().ok()?;
-    Some(Duration::from_secs(seconds))
+    Some(Duration::from_secs(seconds).min(RETRY_AFTER_MAX))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const GUARDED: RouteFacts = RouteFacts { is_fixed: true, is_guarded: true };
 
     fn read(status: u16, outcome: &str, retry: &str, code: Option<&str>) -> Verdict {
         let mut headers = HeaderMap::new();
@@ -104,7 +165,7 @@ mod tests {
                 headers.insert(name, value.parse().expect("a value"));
             }
         }
-        verdict(StatusCode::from_u16(status).expect("a status"), &headers, code, true)
+        verdict(StatusCode::from_u16(status).expect("a status"), &headers, code, GUARDED)
     }
 
     /// A short label, for the table below.
@@ -112,11 +173,13 @@ mod tests {
         match verdict {
             Verdict::Done => "done",
             Verdict::Running(_) => "running",
-            Verdict::Retry(..) => "again",
+            Verdict::Unreachable(..) => "unreachable",
+            Verdict::Busy(..) => "busy",
+            Verdict::Failed(..) => "again",
             Verdict::Suspect(_) => "suspect",
             Verdict::Reject(_) => "never",
-            Verdict::Stop { is_done: true, .. } => "stop, done",
-            Verdict::Stop { is_done: false, .. } => "stop",
+            Verdict::Unguarded(_) => "unguarded",
+            Verdict::Misconfigured(_) => "stop",
         }
     }
 
@@ -129,12 +192,13 @@ mod tests {
             (431, "", "never", Some("head-too-large"), "suspect"),
             (404, "no-route", "never", Some("no-route"), "stop"),
             (400, "invalid", "new-key", Some("key-missing"), "stop"),
-            (201, "", "", None, "stop, done"),
-            (200, "passed", "", None, "stop, done"),
+            (201, "", "", None, "unguarded"),
+            (200, "passed", "", None, "unguarded"),
             (404, "", "", None, "stop"),
-            (502, "", "", None, "again"),
-            (503, "", "", None, "again"),
-            (408, "", "same-key", Some("head-timeout"), "again"),
+            (500, "", "", None, "unreachable"),
+            (503, "", "", None, "unreachable"),
+            (429, "released", "", None, "busy"),
+            (408, "", "same-key", Some("head-timeout"), "busy"),
             (201, "fresh", "", None, "done"),
             (201, "replayed", "", None, "done"),
             (201, "not-stored", "", None, "done"),
@@ -142,7 +206,7 @@ mod tests {
             (409, "in-progress", "same-key", Some("in-progress"), "running"),
             (504, "still-running", "same-key", Some("still-running"), "running"),
             (503, "released", "", None, "again"),
-            (503, "store-error", "same-key", Some("store-unavailable"), "again"),
+            (503, "store-error", "same-key", Some("store-unavailable"), "busy"),
             (502, "unknown", "after-resolution", Some("outcome-unknown"), "again"),
             (404, "unconfirmed", "", None, "again"),
             (422, "fresh", "", None, "never"),
@@ -158,7 +222,12 @@ mod tests {
 
     #[test]
     fn a_path_from_one_event_that_has_no_route_does_not_stop_the_job() {
-        let actual = verdict(StatusCode::NOT_FOUND, &HeaderMap::new(), Some("no-route"), false);
+        let actual = verdict(
+            StatusCode::NOT_FOUND,
+            &HeaderMap::new(),
+            Some("no-route"),
+            RouteFacts { is_fixed: false, ..GUARDED },
+        );
         assert_eq!(label(&actual), "suspect");
     }
 
@@ -185,7 +254,38 @@ mod tests {
         let mut headers = HeaderMap::new();
         headers.insert("idempotency-status", "in-progress".parse().expect("a value"));
         headers.insert("retry-after", "7".parse().expect("a value"));
-        let actual = verdict(StatusCode::CONFLICT, &headers, None, true);
+        let actual = verdict(StatusCode::CONFLICT, &headers, None, GUARDED);
         assert_eq!(actual, Verdict::Running(Some(Duration::from_secs(7))));
+        headers.insert("retry-after", "1798700000".parse().expect("a value"));
+        let actual = verdict(StatusCode::CONFLICT, &headers, None, GUARDED);
+        assert_eq!(actual, Verdict::Running(Some(RETRY_AFTER_MAX)), "a timestamp");
+    }
+
+    #[test]
+    fn a_page_with_a_success_is_retried_only_on_a_route_that_was_guarded() {
+        let mut headers = HeaderMap::new();
+        headers.insert("content-type", "text/html; charset=utf-8".parse().expect("a value"));
+        let read = |route| label(&verdict(StatusCode::OK, &headers, None, route));
+        assert_eq!(read(GUARDED), "unreachable");
+        assert_eq!(read(RouteFacts { is_guarded: false, ..GUARDED }), "unguarded");
+    }
+
+    #[test]
+    fn only_the_gateway_can_end_a_doubt() {
+        for (status, outcome, expected) in [
+            (502, "", Certainty::InDoubt),
+            (429, "", Certainty::Unchanged),
+            (502, "unknown", Certainty::InDoubt),
+            (503, "store-error", Certainty::Unchanged),
+            (503, "released", Certainty::Resolved),
+        ] {
+            let line = (
+                http::HeaderName::from_static("idempotency-status"),
+                outcome.parse().expect("a value"),
+            );
+            let headers = (!outcome.is_empty()).then_some(line).into_iter().collect();
+            let status = StatusCode::from_u16(status).expect("a status");
+            assert_eq!(certainty(status, &headers), expected, "{status} {outcome}");
+        }
     }
 }

@@ -1,11 +1,14 @@
 //! Looks up a job's routes in the gateway's policy.
 
-use oncegate_policy::matching::canonical;
-use oncegate_policy::routes::{Guard, Mode, PolicySet};
+use std::time::Duration;
+
+use oncegate_config::time::format_duration;
+use oncegate_policy::routes::PolicySet;
 
 use super::findings::Findings;
+use crate::gateway_client::routes::{guard, remembers_for};
 use crate::retention::DedupWindow;
-use crate::settings::{Destination, Gateway, Route};
+use crate::settings::Destination;
 
 const NEW_CREDENTIAL: &str = "a new credential makes unfinished events new to the gateway. When you change \
                               it, set `gateway.previous_credential`";
@@ -21,7 +24,16 @@ pub(super) fn dedup_windows(
     let Destination::Routes { gateway, paths } = destination else { return Vec::new() };
     let mut may_change_scope = gateway.credential.is_some() && gateway.previous.is_none();
     let header = gateway.credential_header.as_str();
+    let mut lacks_credential = gateway.credential.is_none();
+    let no_credential = format!(
+        "no credential is set for the header {header}, so the gateway may refuse every event with 401. Set \
+         ONCEGATE_GATEWAY__CREDENTIAL or `gateway.credential_file`"
+    );
     let Some(policy) = policy else {
+        // The default header does not show that a credential is meant to be sent.
+        if lacks_credential && gateway.credential_header != http::header::AUTHORIZATION {
+            findings.warn(job, &no_credential);
+        }
         if may_change_scope {
             let text = format!("if the route's scope is the header {header}, {NEW_CREDENTIAL}");
             findings.note(job, &text);
@@ -36,8 +48,13 @@ pub(super) fn dedup_windows(
                     may_change_scope = false;
                     findings.warn(job, &format!("the scope of the route {operation} is the credential, so {NEW_CREDENTIAL}"));
                 }
-                // An expired key is refused for `refuse_for`, so nothing runs then either.
-                let duration = guard.retention + guard.refuse_for;
+                if lacks_credential
+                    && (guard.scope.header().is_some() || guard.scope.auth().is_some())
+                {
+                    lacks_credential = false;
+                    findings.warn(job, &no_credential);
+                }
+                let duration = remembers_for(guard);
                 dedup_windows.push(DedupWindow {
                     name: format!("the route {operation}"),
                     field: "retention",
@@ -55,22 +72,23 @@ pub(super) fn dedup_windows(
     dedup_windows
 }
 
-/// The name and the guard of the gateway's route for such requests.
-fn guard<'a>(
-    gateway: &Gateway,
-    own: &Route,
-    policy: &'a PolicySet,
-) -> Result<(String, &'a Guard), String> {
-    let host = gateway.url.0.host().unwrap_or_default().to_ascii_lowercase();
-    let (method, target) = (own.method.sample("POST").to_ascii_uppercase(), own.path.sample("1"));
-    let path = target.split('?').next().unwrap_or_default();
-    let canonical = canonical(path).map_err(|error| format!("{path}: {error}"))?;
-    let found = policy.route(&host, &method, &canonical);
-    let route = found.ok_or(format!("the gateway has no route for {method} {path}"))?.route;
-    let operation = route.operation.to_string();
-    match route.guard_for(&method).filter(|guard| guard.mode == Mode::Enforce) {
-        None => Err(format!("the route {operation} does not protect {method} {path}")),
-        Some(guard) => Ok((operation, guard)),
+/// Warns of each setting that lets a job retry for longer than a route remembers keys.
+pub(super) fn compare_lifetimes(
+    job: &str,
+    settings: &[(&str, Duration)],
+    routes: &[DedupWindow],
+    findings: &mut Findings,
+) {
+    let Some(shortest) = routes.iter().min_by_key(|route| route.duration) else { return };
+    for (field, time) in settings.iter().filter(|(_, time)| *time > shortest.duration) {
+        let text = format!(
+            "`{field}` is {}, but {} remembers events for {}. An event that may have run is set aside after \
+             that time, and you must ask your API whether it has. Raise `retention`",
+            format_duration(*time),
+            shortest.name,
+            format_duration(shortest.duration)
+        );
+        findings.warn(job, &text);
     }
 }
 
@@ -115,12 +133,16 @@ upstream = "shop"
 "#;
 
     async fn found(path: &str, gateway: &str) -> super::Findings {
+        found_with(path, gateway, "").await
+    }
+
+    async fn found_with(path: &str, gateway: &str, relay: &str) -> super::Findings {
         let folder = tempfile::tempdir().expect("a folder");
         let (policy, file) = (folder.path().join("policy.toml"), folder.path().join("events.toml"));
         fs::write(&policy, POLICY).expect("written");
         let text = format!(
             "[database]\nurl = \"postgres://events@127.0.0.1/shop\"\n[gateway]\n\
-             url = \"http://127.0.0.1:8080\"\npolicy = {:?}\n{gateway}\n[relay.orders]\npath = {path:?}\n",
+             url = \"http://127.0.0.1:8080\"\npolicy = {:?}\n{gateway}\n[relay.orders]\npath = {path:?}\n{relay}",
             policy.display().to_string()
         );
         fs::write(&file, text).expect("written");
@@ -139,6 +161,20 @@ upstream = "shop"
         ] {
             assert_eq!(found(path, "").await.errors, [format!("relay.orders: {reason}")]);
         }
+    }
+
+    #[tokio::test]
+    async fn a_missing_credential_gets_a_warning() {
+        let notes = found("/v1/charges", "").await.notes;
+        assert!(notes[0].starts_with("warning: relay.orders: no credential is set"), "{notes:?}");
+    }
+
+    #[tokio::test]
+    async fn retrying_for_longer_than_the_route_remembers_gets_a_warning() {
+        let notes =
+            found_with("/v1/charges", "credential = \"k\"", "park_after = \"3d\"").await.notes;
+        let expected = "`park_after` is 3d, but the route charge remembers events for 2d";
+        assert!(notes[0].contains(expected), "{notes:?}");
     }
 
     #[tokio::test]

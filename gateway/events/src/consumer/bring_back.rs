@@ -10,6 +10,7 @@ use std::collections::{BTreeSet, HashSet};
 use std::io::Write;
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Context as _;
 use tokio::runtime::Handle;
@@ -18,6 +19,7 @@ use super::dead_letters::DeadLetters;
 use super::effect::Effect;
 use super::identify::identify;
 use super::letter::{Letter, LetterReader, name, receipt};
+use crate::doubt::Doubt;
 use crate::escape::escaped;
 use crate::gateway_client::key;
 use crate::kafka::{Inspector, Record, Scanner};
@@ -46,7 +48,8 @@ pub(crate) fn dead_letters(
         seen.extend(receipt(&record, own).map(str::to_owned));
         Ok(())
     })?;
-    let (effect, receipts) = (Effect::new(consumer)?, DeadLetters::new(Arc::clone(consumer)));
+    let (effect, receipts) =
+        (Effect::new(consumer, Duration::ZERO)?, DeadLetters::new(Arc::clone(consumer)));
     let (mut reader, mut delivered, mut left) = (LetterReader::default(), 0, 0);
     scan(&scanner, &topics, |topic, copy| {
         let Some(letter) = reader.read(copy) else { return Ok(()) };
@@ -63,9 +66,17 @@ pub(crate) fn dead_letters(
             Request::ReturnAll => letter.consumer.is_some(),
             Request::List => false,
         };
+        // An operator who names a letter has checked that its event has not run.
+        let is_named = matches!(request, Request::Return(_));
+        let doubt = if is_named { Doubt::default() } else { Doubt::read(&letter.reason) };
         let reason = match is_wanted {
             false => letter.reason.clone(),
-            true => match Handle::current().block_on(deliver(consumer, &effect, &letter.record))? {
+            true => match Handle::current().block_on(deliver(
+                consumer,
+                &effect,
+                &letter.record,
+                doubt,
+            ))? {
                 Some(reason) => reason,
                 None => {
                     delivered += 1;
@@ -128,18 +139,23 @@ async fn deliver(
     consumer: &Consumer,
     effect: &Effect,
     record: &Record,
+    mut doubt: Doubt,
 ) -> anyhow::Result<Option<String>> {
     let found = match identify(&consumer.identity, record) {
         Ok(found) => found,
         Err(reason) => return Ok(Some(reason)),
     };
-    match effect.attempt(record, &found).await {
+    match effect.attempt(record, &found, &mut doubt).await {
         Verdict::Done => Ok(None),
         Verdict::Running(_) => Ok(Some("it is still running; repeat the command".to_owned())),
-        Verdict::Retry(_, reason) | Verdict::Suspect(reason) | Verdict::Reject(reason) => {
-            Ok(Some(reason))
+        Verdict::Unreachable(_, reason)
+        | Verdict::Busy(_, reason)
+        | Verdict::Failed(_, reason)
+        | Verdict::Suspect(reason)
+        | Verdict::Reject(reason) => Ok(doubt.noted(Some(reason))),
+        Verdict::Misconfigured(reason) | Verdict::Unguarded(reason) => {
+            anyhow::bail!("{}: {reason}", record.place())
         }
-        Verdict::Stop { reason, .. } => anyhow::bail!("{}: {reason}", record.place()),
     }
 }
 

@@ -14,16 +14,12 @@ use super::identify::identify;
 use super::letter::{is_receipt, was_written_by};
 use super::queue::QueuedRecord;
 use crate::backoff::backoff;
-use crate::blame::Blame;
+use crate::blame::{Blame, Decision};
+use crate::gateway_client::LEARNING_TIME;
 use crate::kafka::{Record, WriteError};
 use crate::log_rate_limit::LogRateLimit;
 use crate::settings::{Consumer, Tombstones};
 use crate::verdict::Verdict;
-
-/// The delay for an operation that is still running, if the gateway sends no `Retry-After`.
-const RUNNING_RETRY_DELAY: Duration = Duration::from_secs(1);
-/// A longer `Retry-After` is not followed.
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(86_400);
 
 #[derive(Debug)]
 pub(super) enum Step {
@@ -56,7 +52,7 @@ pub(super) struct Delivery {
 impl Delivery {
     pub(super) fn new(consumer: Arc<Consumer>, stop: &CancellationToken) -> anyhow::Result<Self> {
         Ok(Self {
-            effect: Effect::new(&consumer)?,
+            effect: Effect::new(&consumer, LEARNING_TIME)?,
             dead_letters: DeadLetters::new(Arc::clone(&consumer)),
             consumer,
             blame: Blame::default(),
@@ -89,24 +85,34 @@ impl Delivery {
                         let both = format!(
                             "no dead letter yet: {error}. The record was refused: {reason}"
                         );
-                        self.failed(queued, None, &both)
+                        self.failed(queued, backoff(queued.failures), &both)
                     }
                 };
             }
-            match self.attempt(&queued.record, queued.failures).await {
-                Verdict::Done => return Step::Done,
-                Verdict::Reject(reason) => queued.refusal = Some(reason),
-                Verdict::Stop { is_done, reason } => return Step::Stop { is_done, reason },
-                Verdict::Retry(after, reason) => return self.failed(queued, after, &reason),
-                Verdict::Suspect(reason) => return self.failed(queued, None, &reason),
-                // The service is working on it, so it keeps its place among those in flight.
-                Verdict::Running(after) => {
-                    let wait = after.unwrap_or(RUNNING_RETRY_DELAY).min(RETRY_AFTER_MAX);
-                    self.stop.run_until_cancelled(sleep(wait)).await;
+            let decision = self.attempt(queued).await;
+            let noted = |reason| queued.doubt.noted(Some(reason)).unwrap_or_default();
+            match decision {
+                Decision::Done => return Step::Done,
+                Decision::SetAside(reason) => queued.refusal = Some(noted(reason)),
+                Decision::Stop(reason) => return Step::Stop { is_done: false, reason },
+                Decision::SetAsideAndStop(reason) => {
+                    return self.set_aside_and_stop(&queued.record, noted(reason)).await;
                 }
+                Decision::Wait(delay, reason) => return self.failed(queued, delay, &reason),
+                // The service is working on it, so it keeps its place among those in flight.
+                Decision::Running(delay) => drop(self.stop.run_until_cancelled(sleep(delay)).await),
             }
         }
         Step::Interrupted
+    }
+
+    /// The record is finished even without its letter, because it would run again at each startup.
+    async fn set_aside_and_stop(&self, record: &Record, reason: String) -> Step {
+        if let Err(error) = self.set_aside(record, &reason).await {
+            let (consumer, record) = (&self.consumer.name, record.place());
+            tracing::error!(consumer, record, "skipped without a dead letter ({error}): {reason}");
+        }
+        Step::Stop { is_done: true, reason }
     }
 
     /// A pattern can match the consumer's own dead-letter topic.
@@ -118,42 +124,34 @@ impl Delivery {
                 && consumer.has_dead_letters_in(&record.topic)
     }
 
-    async fn attempt(&self, record: &Record, failures: u32) -> Verdict {
-        let found = match identify(&self.consumer.identity, record) {
-            Ok(found) => found,
+    async fn attempt(&self, queued: &mut QueuedRecord) -> Decision {
+        let QueuedRecord { record, failures, doubt, .. } = queued;
+        let found = identify(&self.consumer.identity, record);
+        let route = found.as_ref().map_or("", |found| self.effect.route(&found.event_type));
+        let attempt = self.blame.begin(route, *failures);
+        let verdict = match found {
+            Ok(found) => self.effect.attempt(record, &found, doubt).await,
             Err(reason) if record.payload.is_none() => {
-                return Verdict::Reject(format!(
-                    "{reason}; `tombstones = \"skip\"` skips null values"
-                ));
+                Verdict::Reject(format!("{reason}; `tombstones = \"skip\"` skips null values"))
             }
-            Err(reason) if self.has_seen_an_id.load(Ordering::Relaxed) => {
-                return Verdict::Reject(reason);
-            }
+            Err(reason) if self.has_seen_an_id.load(Ordering::Relaxed) => Verdict::Reject(reason),
             // The producer or the settings may be wrong, and not this record.
-            Err(reason) => {
-                return self.blame.end(
-                    self.blame.begin("", failures),
-                    Verdict::Suspect(reason),
-                    false,
-                );
-            }
+            Err(reason) => Verdict::Suspect(reason),
         };
-        let attempt = self.blame.begin(self.effect.route(&found.event_type), failures);
-        let verdict = self.effect.attempt(record, &found).await;
         // The age goes by the timestamp, which survives restarts.
         let age = || record.created().and_then(|created| created.elapsed().ok());
-        let is_old = failures > 0 && age().is_some_and(|age| age > self.consumer.dead_letter_after);
-        self.blame.end(attempt, verdict, is_old)
+        let is_old =
+            *failures > 0 && age().is_some_and(|age| age > self.consumer.dead_letter_after);
+        self.blame.decide(attempt, verdict, is_old)
     }
 
-    fn failed(&self, queued: &mut QueuedRecord, after: Option<Duration>, reason: &str) -> Step {
+    fn failed(&self, queued: &mut QueuedRecord, delay: Duration, reason: &str) -> Step {
         if self.warnings.lock().is_due() {
             let (consumer, record) = (&self.consumer.name, queued.record.place());
             tracing::warn!(consumer, record, "an event failed: {reason}");
         }
-        let wait = backoff(queued.failures).max(after.unwrap_or_default().min(RETRY_AFTER_MAX));
         queued.failures += 1;
-        Step::Wait(wait)
+        Step::Wait(delay)
     }
 
     async fn set_aside(&self, record: &Record, reason: &str) -> Result<(), WriteError> {

@@ -1,12 +1,15 @@
 //! What an event of a consumer leads to: a call through the gateway, or rows in a database.
 
 use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
 use tokio::time::Instant;
 
 use super::identify::Identified;
 use super::processed::ProcessedEvents;
+use crate::doubt::Doubt;
 use crate::event::Event;
+use crate::gateway_client::Timing;
 use crate::kafka::Record;
 use crate::retention::DedupWindow;
 use crate::sender::Sender;
@@ -20,10 +23,11 @@ pub(super) enum Effect {
 }
 
 impl Effect {
-    pub(super) fn new(consumer: &Arc<Consumer>) -> anyhow::Result<Self> {
+    /// `learning` is for [`Sender::new`].
+    pub(super) fn new(consumer: &Arc<Consumer>, learning: Duration) -> anyhow::Result<Self> {
         Ok(match &consumer.destination {
             Destination::Routes { .. } => {
-                let sender = Sender::new(&consumer.destination, &consumer.outgoing)?;
+                let sender = Sender::new(&consumer.destination, &consumer.outgoing, learning)?;
                 Self::Routes(Box::new(sender), Arc::clone(consumer))
             }
             Destination::Outbox(outbox) => {
@@ -42,7 +46,12 @@ impl Effect {
     }
 
     /// Makes one attempt. All attempts for a record are identical.
-    pub(super) async fn attempt(&self, record: &Record, found: &Identified<'_>) -> Verdict {
+    pub(super) async fn attempt(
+        &self,
+        record: &Record,
+        found: &Identified<'_>,
+        doubt: &mut Doubt,
+    ) -> Verdict {
         let Identified { id, event_type } = found;
         match self {
             Self::Outbox(processed) => processed.process(record, id, event_type).await,
@@ -58,7 +67,9 @@ impl Effect {
                     topic: Some(&record.topic),
                     created: record.created(),
                 };
-                sender.send(&event, Instant::now() + consumer.deadline).await
+                let timing =
+                    Timing { now: SystemTime::now(), deadline: Instant::now() + consumer.deadline };
+                sender.send(&event, timing, doubt).await
             }
         }
     }

@@ -88,7 +88,7 @@ impl ProcessedEvents {
         {
             return Verdict::Reject(format!("{SAME_ID}. {ADVICE}"));
         }
-        verdict.unwrap_or_else(|| Verdict::Retry(None, "the process is ending".to_owned()))
+        verdict.unwrap_or_else(|| Verdict::Unreachable(None, "the process is ending".to_owned()))
     }
 
     /// Deletes one batch of old events. Returns whether there may be more.
@@ -151,22 +151,27 @@ impl TableWriter {
         let verdict = match self.try_process(events).await {
             Ok(verdicts) => return verdicts,
             Err(error) if error.is::<SchemaError>() && !self.has_begun => {
-                Verdict::Stop { is_done: false, reason: format!("{error:#}") }
+                Verdict::Misconfigured(format!("{error:#}"))
             }
-            Err(error) => Verdict::Retry(None, format!("the database failed: {error:#}")),
+            Err(error) => Verdict::Unreachable(None, format!("the database failed: {error:#}")),
         };
         vec![verdict; events.len()]
     }
 
     async fn try_process(&mut self, events: &[Values]) -> anyhow::Result<Vec<Verdict>> {
-        let tables = self.take().await?;
+        let mut tables = self.take().await?;
         let verdicts = match write(&tables, events).await {
             // One event has undone the whole transaction, or two consumers were in a deadlock.
             Err(error) if error.is_about_a_row() || error.is_deadlock() => {
+                // A migration may be the cause, so the tables are inspected again.
+                drop(tables);
+                tables = self.take().await?;
                 let mut verdicts = Vec::new();
                 for event in events.chunks(1) {
                     match write(&tables, event).await {
-                        Err(error) if error.is_about_a_row() => verdicts.push(refusal(&error)),
+                        Err(error) if error.is_about_a_row() => {
+                            verdicts.push(refusal(&tables, &error).await)
+                        }
                         written => verdicts.extend(written?),
                     }
                 }
@@ -187,10 +192,18 @@ impl TableWriter {
     }
 }
 
-/// A missing partition or a trigger may refuse every event, so only a value is final.
-fn refusal(error: &DatabaseError) -> Verdict {
+/// A refusal is final only if it is about a value, and an invented event does not get it too. A missing
+/// partition, a trigger or a new constraint may refuse every event.
+async fn refusal(tables: &Tables, error: &DatabaseError) -> Verdict {
     let reason = format!("the outbox table refuses it: {error}");
-    if error.is_about_a_value() { Verdict::Reject(reason) } else { Verdict::Retry(None, reason) }
+    if !error.is_about_a_value() {
+        return Verdict::Failed(None, reason);
+    }
+    match tables.try_sample().await {
+        Err(other) if other.is_like(error) => Verdict::Suspect(reason),
+        Err(other) if !other.is_about_a_row() => Verdict::Failed(None, reason),
+        Ok(()) | Err(_) => Verdict::Reject(reason),
+    }
 }
 
 /// Writes events in one transaction, and returns the verdict of each.

@@ -12,6 +12,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher as _, RandomState};
 
+use crate::doubt::Doubt;
 use crate::kafka::Record;
 use crate::progress::{Progress, Ticket};
 
@@ -31,6 +32,7 @@ pub(super) struct QueuedRecord {
     pub(super) record: Record,
     pub(super) ticket: Ticket,
     pub(super) failures: u32,
+    pub(super) doubt: Doubt,
     /// Why it must become a dead letter.
     pub(super) refusal: Option<String>,
 }
@@ -51,7 +53,13 @@ pub(super) enum Entry {
 
 impl Entry {
     fn new(record: Record, ticket: Ticket) -> Self {
-        Self::Record(QueuedRecord { record, ticket, failures: 0, refusal: None })
+        Self::Record(QueuedRecord {
+            record,
+            ticket,
+            failures: 0,
+            doubt: Doubt::default(),
+            refusal: None,
+        })
     }
 
     pub(super) fn ticket(&self) -> &Ticket {

@@ -10,13 +10,13 @@ use tokio_postgres::error::SqlState;
 pub(crate) struct DatabaseError {
     message: String,
     code: Option<SqlState>,
-    has_constraint: bool,
+    constraint: Option<String>,
 }
 
 impl DatabaseError {
     pub(super) fn timed_out() -> Self {
         let message = "the database did not answer in time".to_owned();
-        Self { message, code: None, has_constraint: false }
+        Self { message, code: None, constraint: None }
     }
 
     fn is_in(&self, prefixes: &[&str]) -> bool {
@@ -31,8 +31,13 @@ impl DatabaseError {
 
     /// As [`Self::is_about_a_row`], without triggers and missing partitions, which may refuse all rows.
     pub(crate) fn is_about_a_value(&self) -> bool {
-        let is_missing_partition = self.is_in(&["23514"]) && !self.has_constraint;
+        let is_missing_partition = self.is_in(&["23514"]) && self.constraint.is_none();
         self.is_in(&["22", "23", "54000"]) && !is_missing_partition
+    }
+
+    /// Whether both are the same kind of refusal, by the same constraint if there is one.
+    pub(crate) fn is_like(&self, other: &Self) -> bool {
+        self.code == other.code && self.constraint == other.constraint
     }
 
     /// A `NOT NULL` column got no value.
@@ -64,8 +69,8 @@ impl From<tokio_postgres::Error> for DatabaseError {
     fn from(error: tokio_postgres::Error) -> Self {
         let refusal = error.as_db_error();
         let code = refusal.map(|refusal| refusal.code().clone());
-        let has_constraint = refusal.is_some_and(|refusal| refusal.constraint().is_some());
-        Self { message: describe(error), code, has_constraint }
+        let constraint = refusal.and_then(|refusal| refusal.constraint()).map(str::to_owned);
+        Self { message: describe(error), code, constraint }
     }
 }
 

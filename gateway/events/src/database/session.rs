@@ -54,7 +54,7 @@ impl Session {
         &self,
         statements: &[Statement<'_>],
     ) -> Result<Vec<Vec<Row>>, DatabaseError> {
-        self.pipeline(&begin(self.timeout), statements, "COMMIT").await
+        self.pipeline(&begin(self.timeout, self.timeout), statements, "COMMIT").await
     }
 
     /// Runs one statement with short time limits, and rolls it back.
@@ -81,11 +81,9 @@ impl Session {
     /// Deferred constraints are checked at once, because a probe never commits.
     fn probe_begin(&self) -> String {
         format!(
-            "{}; SET LOCAL lock_timeout = {}; SET LOCAL idle_in_transaction_session_timeout = {}; \
-             SET CONSTRAINTS ALL IMMEDIATE",
-            begin(PROBE_TIMEOUT.min(self.timeout / 2)),
-            PROBE_LOCK_TIMEOUT.as_millis(),
-            self.timeout.as_millis()
+            "{}; SET LOCAL lock_timeout = {}; SET CONSTRAINTS ALL IMMEDIATE",
+            begin(PROBE_TIMEOUT.min(self.timeout / 2), self.timeout),
+            PROBE_LOCK_TIMEOUT.as_millis()
         )
     }
 
@@ -129,9 +127,15 @@ impl Session {
 
 /// A claim must see what was committed while it waited for its lock, whatever the database's default
 /// isolation is. Compiling a statement takes longer than running it.
-fn begin(statement_timeout: Duration) -> String {
+///
+/// If this process vanishes or freezes, the server must end the transaction, whose locks block other
+/// relays. `statement_timeout` does not apply while the server waits to send a result, or waits for
+/// the next statement.
+fn begin(statement_timeout: Duration, client_timeout: Duration) -> String {
     format!(
-        "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = {}; SET LOCAL jit = off",
-        statement_timeout.as_millis()
+        "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = {}; SET LOCAL jit = off; \
+         SET LOCAL tcp_user_timeout = {1}; SET LOCAL idle_in_transaction_session_timeout = {1}",
+        statement_timeout.as_millis(),
+        client_timeout.as_millis()
     )
 }

@@ -1,11 +1,11 @@
 //! The Kafka producer.
 
 use anyhow::Context as _;
+use parking_lot::Mutex;
 use rdkafka::config::ClientConfig;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::{Header, OwnedHeaders};
-use rdkafka::producer::{FutureProducer, FutureRecord};
-use tokio::sync::OnceCell;
+use rdkafka::producer::{FutureProducer, FutureRecord, Producer as _};
 
 use super::config::{self, WRITE_TIMEOUT};
 use super::context::Context;
@@ -15,21 +15,45 @@ use crate::settings::{Compression, Kafka};
 
 /// Writes records. All in-sync replicas acknowledge each one.
 pub(crate) struct Writer {
-    producer: FutureProducer<Context>,
+    producer: Producer,
     /// Sends each record in a batch of its own. The broker refuses whole batches, so only this
     /// shows whether a record is too large or invalid, and not its neighbour. Created when needed.
-    alone: OnceCell<FutureProducer<Context>>,
-    alone_config: ClientConfig,
+    alone: Producer,
     context: Context,
+}
+
+/// A client that is replaced after a fatal error, from which it never recovers. One such error is a
+/// gap in its sequence numbers, after a broker has lost the end of a partition.
+struct Producer {
+    config: ClientConfig,
+    client: Mutex<Option<FutureProducer<Context>>>,
+}
+
+impl Producer {
+    fn new(config: ClientConfig) -> Self {
+        Self { config, client: Mutex::default() }
+    }
+
+    fn client(&self, context: &Context) -> Result<FutureProducer<Context>, KafkaError> {
+        let mut client = self.client.lock();
+        if let Some(current) = &*client {
+            let Some((_, reason)) = current.client().fatal_error() else {
+                return Ok(current.clone());
+            };
+            tracing::warn!("the Kafka producer has failed, and is replaced: {reason}");
+        }
+        Ok(client.insert(self.config.create_with_context(context.clone())?).clone())
+    }
 }
 
 impl Writer {
     pub(crate) fn new(kafka: &Kafka) -> anyhow::Result<Self> {
         let (mut config, context) = (config::writer(kafka), Context::new(kafka)?);
-        let producer = config.create_with_context(context.clone());
-        let producer = producer.context("the Kafka client cannot be set up")?;
+        let producer = Producer::new(config.clone());
+        // Creating the client now reports wrong settings at startup.
+        drop(producer.client(&context).context("the Kafka client cannot be set up")?);
         config.set("batch.num.messages", "1");
-        Ok(Self { producer, alone: OnceCell::new(), alone_config: config, context })
+        Ok(Self { producer, alone: Producer::new(config), context })
     }
 
     /// The same, but a record that is too large is tried again with compression. It may have fitted
@@ -37,7 +61,7 @@ impl Writer {
     pub(crate) fn for_copies(kafka: &Kafka) -> anyhow::Result<Self> {
         let mut writer = Self::new(kafka)?;
         if kafka.compression == Compression::None {
-            writer.alone_config.set("compression.codec", "gzip");
+            writer.alone.config.set("compression.codec", "gzip");
         }
         Ok(writer)
     }
@@ -63,24 +87,30 @@ impl Writer {
         if !matches!(written, Err(WriteError::Refused(_))) {
             return written;
         }
-        let create = async || self.alone_config.create_with_context(self.context.clone());
-        let alone = self.alone.get_or_try_init(create).await;
-        self.send(alone.map_err(|error| WriteError::Transient(error.to_string()))?, record()).await
+        self.send(&self.alone, record()).await
     }
 
     async fn send(
         &self,
-        producer: &FutureProducer<Context>,
+        producer: &Producer,
         record: FutureRecord<'_, [u8], [u8]>,
     ) -> Result<(), WriteError> {
         let topic = record.topic;
+        let producer = producer.client(&self.context);
+        let producer = producer.map_err(|error| WriteError::Transient(error.to_string()))?;
         let sent = tokio::select! {
             biased;
             sent = producer.send(record, WRITE_TIMEOUT) => sent,
             reason = self.context.refused() => return Err(WriteError::Fatal(reason)),
         };
-        sent.map(|_| self.context.has_worked())
-            .map_err(|(error, _)| self.write_error(topic, &error))
+        let Err((error, _)) = sent else {
+            self.context.has_worked();
+            return Ok(());
+        };
+        // After a fatal error, each write only reports that there was one.
+        let cause =
+            producer.client().fatal_error().map(|(code, _)| KafkaError::MessageProduction(code));
+        Err(self.write_error(topic, &cause.unwrap_or(error)))
     }
 
     fn write_error(&self, topic: &str, error: &KafkaError) -> WriteError {
@@ -99,7 +129,7 @@ impl Writer {
                 | RDKafkaErrorCode::InvalidTopic,
             ) => WriteError::NoTopic(reason),
             Some(RDKafkaErrorCode::TopicAuthorizationFailed) => WriteError::Forbidden(reason),
-            Some(RDKafkaErrorCode::ClusterAuthorizationFailed | RDKafkaErrorCode::Fatal) => {
+            Some(RDKafkaErrorCode::ClusterAuthorizationFailed) => {
                 WriteError::Fatal(self.context.explain(reason))
             }
             Some(_) | None => WriteError::Transient(self.context.explain(reason)),

@@ -1,21 +1,23 @@
 //! Sends the claimed rows of one aggregate in order.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
+use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use tokio::sync::mpsc::UnboundedSender;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use super::row::{Row, RowOutcome, RowResult};
-use crate::backoff::backoff;
-use crate::blame::Blame;
+use crate::blame::{Blame, Decision};
+use crate::gateway_client::{LEARNING_TIME, Timing};
 use crate::sender::Sender;
 use crate::settings::Relay;
 use crate::verdict::Verdict;
 
-/// The retry delay for a running operation, if the gateway sends no `Retry-After`.
-const RUNNING_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// How long a chain keeps the rows that wait. Then it gives them back, because they take the places
+/// in `in_flight` and `memory` that other aggregates need.
+const TURN: Duration = Duration::from_secs(2);
 
 /// What a chain reports to its relay.
 pub(super) enum ChainReport {
@@ -33,18 +35,21 @@ pub(super) struct Target {
 
 impl Target {
     pub(super) fn new(relay: &Relay) -> anyhow::Result<Arc<Self>> {
-        let sender = Sender::new(&relay.destination, &relay.outgoing)?;
+        let sender = Sender::new(&relay.destination, &relay.outgoing, LEARNING_TIME)?;
         Ok(Arc::new(Self { sender, blame: Blame::default() }))
     }
 
     /// Makes one attempt. All attempts are identical.
-    async fn send(&self, row: &Row, deadline: Instant) -> Verdict {
-        if let Some(defect) = &row.defect {
-            return Verdict::Reject(defect.clone());
-        }
-        let event = row.event();
+    async fn send(&self, row: &mut Row, deadline: Instant) -> Decision {
+        let (event, mut doubt) = (row.event(), row.doubt);
+        let timing = Timing { now: row.claimed.unwrap_or_else(SystemTime::now), deadline };
         let attempt = self.blame.begin(self.sender.route(&event), row.attempts);
-        self.blame.end(attempt, self.sender.send(&event, deadline).await, row.is_old)
+        let verdict = match &row.defect {
+            Some(defect) => Verdict::Reject(defect.clone()),
+            None => self.sender.send(&event, timing, &mut doubt).await,
+        };
+        row.doubt = doubt;
+        self.blame.decide(attempt, verdict, row.is_old)
     }
 }
 
@@ -73,40 +78,50 @@ pub(super) async fn send(
     deadline: Instant,
     reports: UnboundedSender<ChainReport>,
 ) {
-    let mut is_blocked = false;
-    for row in rows {
-        let (outcome, reason) = match is_blocked || Instant::now() >= deadline {
-            true => (RowOutcome::Later(Duration::ZERO), None),
-            false => {
-                let verdict = target.send(&row, deadline).await;
-                if let Verdict::Stop { reason, .. } = &verdict {
-                    is_blocked = true;
-                    let _ = reports.send(ChainReport::Stop(reason.clone()));
+    // The receiver is gone only when the relay has ended.
+    let report = |report| drop(reports.send(report));
+    let give_back = |rows: &mut VecDeque<Row>| {
+        for row in rows.drain(..) {
+            report(ChainReport::RowResult(row.result(RowOutcome::Later(Duration::ZERO), None)));
+        }
+    };
+    let (mut waiting, turn_ends) = (VecDeque::from(rows), deadline.min(Instant::now() + TURN));
+    while Instant::now() < turn_ends
+        && let Some(mut row) = waiting.pop_front()
+    {
+        let decision = {
+            let mut sending = pin!(target.send(&mut row, deadline));
+            match timeout_at(turn_ends, &mut sending).await {
+                Ok(decision) => decision,
+                Err(_) => {
+                    give_back(&mut waiting);
+                    sending.await
                 }
-                row_outcome(verdict, &row)
             }
         };
-        is_blocked |= matches!(outcome, RowOutcome::Later(_) | RowOutcome::Failed(_));
-        // The receiver is gone only when the process ends.
-        let _ = reports.send(ChainReport::RowResult(row.result(outcome, reason)));
+        let goes_on = matches!(decision, Decision::Done | Decision::SetAside(_));
+        if let Decision::Stop(reason) | Decision::SetAsideAndStop(reason) = &decision {
+            report(ChainReport::Stop(reason.clone()));
+        }
+        let (outcome, reason) = row_outcome(decision);
+        report(ChainReport::RowResult(row.result(outcome, reason)));
+        if !goes_on {
+            break;
+        }
     }
+    give_back(&mut waiting);
 }
 
-/// Converts a verdict into the row's outcome and its reason.
-fn row_outcome(verdict: Verdict, row: &Row) -> (RowOutcome, Option<String>) {
-    match verdict {
-        Verdict::Done => (RowOutcome::Done, None),
-        Verdict::Running(after) => (RowOutcome::Later(after.unwrap_or(RUNNING_RETRY_DELAY)), None),
-        Verdict::Retry(after, reason) => {
-            let pause = backoff(row.attempts).max(after.unwrap_or_default());
-            (RowOutcome::Failed(pause), Some(reason))
+/// Converts a decision into the row's outcome and its reason.
+fn row_outcome(decision: Decision) -> (RowOutcome, Option<String>) {
+    match decision {
+        Decision::Done => (RowOutcome::Done, None),
+        Decision::Running(pause) => (RowOutcome::Later(pause), None),
+        Decision::Wait(pause, reason) => (RowOutcome::Failed(pause), Some(reason)),
+        Decision::SetAside(reason) | Decision::SetAsideAndStop(reason) => {
+            (RowOutcome::Dead, Some(reason))
         }
-        Verdict::Suspect(reason) => (RowOutcome::Failed(backoff(row.attempts)), Some(reason)),
-        Verdict::Reject(reason) => (RowOutcome::Dead, Some(reason)),
-        Verdict::Stop { is_done: true, reason } => (RowOutcome::Done, Some(reason)),
-        Verdict::Stop { is_done: false, reason } => {
-            (RowOutcome::Later(Duration::ZERO), Some(reason))
-        }
+        Decision::Stop(reason) => (RowOutcome::Later(Duration::ZERO), Some(reason)),
     }
 }
 

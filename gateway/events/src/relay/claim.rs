@@ -142,6 +142,7 @@ pub(super) const TAKE: &str = ", sized AS MATERIALIZED (
   RETURNING c.number, c.size, o.{id}::text, o.{seq}::text, coalesce(o.{attempts}, 0)::int,
     extract(epoch FROM o.{created_at}::timestamptz)::float8,
     (o.{created_at} < now() - make_interval(secs => {park_after})) IS NOT FALSE,
+    extract(epoch FROM clock_timestamp())::float8, substring(o.{last_error}::text FROM {note_pattern}),
     {contents}
 )
 SELECT sweep.*, claimed.* FROM sweep LEFT JOIN claimed ON true";

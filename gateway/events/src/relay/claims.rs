@@ -94,6 +94,7 @@ impl Claims {
         let connection = self.outbox.open().await?;
         let claimed = match claim(connection, &self.relay, &self.parameters, &self.lost).await {
             Err(error) if error.is_about_a_row() => {
+                let connection = self.outbox.reopen().await?;
                 match exclude_refused(connection, &self.relay, &mut self.parameters).await {
                     Ok(true) => return Ok(Claimed { rows: Vec::new(), has_more: true }),
                     Ok(false) => Err(error),
@@ -130,7 +131,7 @@ impl Claims {
         let connection = self.outbox.open().await?;
         let parked = match settle(connection, results).await {
             Err(error) if error.is_about_a_row() => {
-                settle_each(connection, &self.relay, results).await
+                settle_each(self.outbox.reopen().await?, &self.relay, results).await
             }
             parked => parked,
         };

@@ -60,6 +60,13 @@ impl Outbox {
         self.connection.as_ref().context("the connection is open")
     }
 
+    /// Connects and inspects the table again. Call it before a refusal is blamed on a row: a migration
+    /// may have changed the types that the statements name.
+    pub(super) async fn reopen(&mut self) -> anyhow::Result<&Connection> {
+        self.connection = None;
+        self.open().await
+    }
+
     /// Closes the connection after a failure, unless only a row was refused. The server may have
     /// become a standby, or the table may have changed.
     pub(super) fn checked<T>(&mut self, result: Result<T, DatabaseError>) -> anyhow::Result<T> {
@@ -104,7 +111,7 @@ impl Outbox {
     /// Makes the rows of dead relays due again. Returns how many.
     pub(super) async fn return_stuck(&mut self) -> anyhow::Result<u64> {
         let age = self.relay.return_after.as_secs_f64();
-        Ok(count(&self.run(|all| Some(&all.return_stuck), &[(&age, Type::FLOAT8)]).await?))
+        Ok(count(&self.run(|all| Some(&all.return_stuck), &[(&age, Type::FLOAT8)]).await?, 0))
     }
 
     pub(super) async fn park_without_id(&mut self) -> anyhow::Result<()> {
@@ -141,14 +148,19 @@ impl Outbox {
         Ok(rows.iter().map(texts).collect())
     }
 
-    /// Makes these parked rows due again, or all for `None`. Returns how many.
-    pub(crate) async fn return_parked(&mut self, ids: Option<&[String]>) -> anyhow::Result<u64> {
-        Ok(count(&self.run(|all| Some(&all.return_parked), &[(&ids, Type::TEXT_ARRAY)]).await?))
+    /// Makes these parked rows due again, or all for `None`. Returns how many, and how many of all
+    /// were left out because they could run twice.
+    pub(crate) async fn return_parked(
+        &mut self,
+        ids: Option<&[String]>,
+    ) -> anyhow::Result<(u64, u64)> {
+        let rows = self.run(|all| Some(&all.return_parked), &[(&ids, Type::TEXT_ARRAY)]).await?;
+        Ok((count(&rows, 0), count(&rows, 1)))
     }
 }
 
-fn count(rows: &[Row]) -> u64 {
-    rows.first().map_or(0, |row| row.get::<_, i64>(0).unsigned_abs())
+fn count(rows: &[Row], column: usize) -> u64 {
+    rows.first().map_or(0, |row| row.get::<_, i64>(column).unsigned_abs())
 }
 
 /// How each claim of this relay begins: a short hash of where it sends, and under which name.

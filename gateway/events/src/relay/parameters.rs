@@ -64,7 +64,7 @@ impl<'a> SettleParameters<'a> {
             all.seqs.push(result.key.seq.as_deref());
             all.claims.push(&result.key.claim);
             all.outcomes.push(outcome);
-            all.pauses.push(pause.min(PAUSE_SECONDS_MAX));
+            all.pauses.push(pause);
             // PostgreSQL's text cannot hold a NUL.
             all.reasons.push(result.reason.as_ref().map(|reason| reason.replace('\0', "\\0")));
         }
@@ -82,6 +82,3 @@ impl<'a> SettleParameters<'a> {
         ]
     }
 }
-
-/// A year. A `Retry-After` can be beyond the range of a timestamp.
-const PAUSE_SECONDS_MAX: f64 = 365.0 * 86_400.0;

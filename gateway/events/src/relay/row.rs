@@ -6,12 +6,13 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use serde_json::value::RawValue;
 
+use crate::doubt::Doubt;
 use crate::event::{Event, Header};
 use crate::outgoing::TRACE_CONTEXT;
 
 /// Where a claim's result has the row's number, and where its contents begin.
 const NUMBER: usize = 3;
-const CONTENTS: usize = NUMBER + 7;
+const CONTENTS: usize = NUMBER + 9;
 
 /// Finds a claimed row again.
 #[derive(Clone, Debug, Default)]
@@ -35,6 +36,9 @@ pub(super) struct Row {
     pub(super) size: usize,
     /// Why it can never be sent.
     pub(super) defect: Option<String>,
+    pub(super) doubt: Doubt,
+    /// When it was claimed, by the database's clock.
+    pub(super) claimed: Option<SystemTime>,
     event_type: String,
     payload: Option<Bytes>,
     headers: Vec<Header>,
@@ -80,13 +84,17 @@ impl Row {
 
     fn read(row: &tokio_postgres::Row, claim: &Arc<str>, extra: &[String], max: usize) -> Self {
         let size = usize::try_from(row.get::<_, i64>(NUMBER + 1)).unwrap_or(usize::MAX);
-        let created = row.get::<_, Option<f64>>(NUMBER + 5);
-        let created = created.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+        let time = |place: usize| {
+            let seconds = row.get::<_, Option<f64>>(place)?;
+            UNIX_EPOCH.checked_add(Duration::try_from_secs_f64(seconds).ok()?)
+        };
         let mut read = Self {
             key: RowKey { id: row.get(NUMBER + 2), seq: row.get(NUMBER + 3), claim: claim.clone() },
             attempts: u32::try_from(row.get::<_, i32>(NUMBER + 4)).unwrap_or(0),
-            created: created.and_then(|since| UNIX_EPOCH.checked_add(since)),
+            created: time(NUMBER + 5),
             is_old: row.get(NUMBER + 6),
+            claimed: time(NUMBER + 7),
+            doubt: Doubt::read(row.get::<_, Option<&str>>(NUMBER + 8).unwrap_or_default()),
             ..Self::default()
         };
         read.defect = match size <= max {
@@ -137,6 +145,7 @@ impl Row {
 
     /// Frees its contents.
     pub(super) fn result(self, outcome: RowOutcome, reason: Option<String>) -> RowResult {
+        let reason = if outcome == RowOutcome::Done { reason } else { self.doubt.noted(reason) };
         RowResult { key: self.key, size: self.size, outcome, reason }
     }
 }

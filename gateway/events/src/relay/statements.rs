@@ -2,6 +2,7 @@
 
 use super::claim;
 use crate::database::catalog::Table;
+use crate::doubt::{NEEDS_CHECK, NOTE};
 use crate::settings::Relay;
 use crate::sql::{delete_some, fill, literal, quoted};
 
@@ -30,11 +31,18 @@ WHERE {status} = {publishing} AND {claim} = ANY($1)";
 /// share.
 const RETURN_STUCK: &str = "\
 WITH returned AS (
-  UPDATE {table} SET {status} = {pending}, {claim} = NULL, {next_at} = now()
+  UPDATE {table} SET {status} = {pending}, {claim} = NULL, {next_at} = now(){note_doubt}
   WHERE {status} = {publishing}
     AND (coalesce({locked_at}, {created_at}) < now() - make_interval(secs => $1)) IS NOT FALSE
   RETURNING 1)
 SELECT count(*) FROM returned";
+
+/// The part of [`RETURN_STUCK`] for a relay that sends to routes. The lost relay may have sent the row,
+/// so the row gets the note of a [doubt](crate::doubt), unless it has an earlier one.
+const NOTE_DOUBT: &str = ",
+    {last_error} = CASE WHEN {last_error}::text ~ {note_pattern} THEN {last_error}::text ELSE left({note} || to_char(
+      coalesce({locked_at}, {created_at})::timestamptz AT TIME ZONE 'UTC', 'Dy, DD Mon YYYY HH24:MI:SS \"GMT\"'),
+      {reason_length_max}) END";
 
 /// An event without an id has no idempotency key.
 const PARK_WITHOUT_ID: &str = "\
@@ -63,12 +71,15 @@ const PARKED: &str = "\
 SELECT {id}::text, {event_type}::text, coalesce({attempts}, 0)::text, {last_error}::text FROM {table}
 WHERE {status} = {parked} ORDER BY {seq} LIMIT $1";
 
-/// Makes parked rows due again. `$1` ids, or null for all.
+/// Makes parked rows due again. `$1` ids, or null for all but those that could run twice. It gives
+/// the number of returned rows, and of the rows that were left out for that reason.
 const RETURN_PARKED: &str = "\
 WITH returned AS (
-  UPDATE {table} SET {status} = {pending}, {attempts} = 0, {next_at} = now()
-  WHERE {status} = {parked} AND ($1 IS NULL OR {id}::text = ANY($1)) RETURNING 1)
-SELECT count(*) FROM returned";
+  UPDATE {table} SET {status} = {pending}, {attempts} = 0, {next_at} = now(),
+    {last_error} = CASE WHEN NOT {needs_check} THEN {last_error} END
+  WHERE {status} = {parked} AND (($1 IS NULL AND NOT {needs_check}) OR {id}::text = ANY($1)) RETURNING 1)
+SELECT count(*), (SELECT count(*) FROM {table} WHERE $1 IS NULL AND {status} = {parked} AND {needs_check})
+FROM returned";
 
 /// Every statement of a relay.
 #[derive(Clone, Debug)]
@@ -118,7 +129,17 @@ impl Statements {
             ("park_after", relay.park_after.as_secs_f64().to_string()),
             ("front_rows", claim::FRONT_ROWS.to_owned()),
             ("steps_max", claim::STEPS_MAX.to_owned()),
+            ("note", literal(NOTE)),
+            ("note_pattern", literal(&format!("^(?:{NEEDS_CHECK})?{NOTE}[A-Za-z0-9,: ]+GMT"))),
+            ("check_pattern", literal(&format!("{NEEDS_CHECK}%"))),
+            ("reason_length_max", column("last_error").length_max.unwrap_or(i32::MAX).to_string()),
         ]);
+        values.push((
+            "needs_check",
+            fill("(({last_error}::text LIKE {check_pattern}) IS TRUE)", &values),
+        ));
+        let note_doubt = if relay.destination.gateway().is_some() { NOTE_DOUBT } else { "" };
+        values.push(("note_doubt", fill(note_doubt, &values)));
         for (name, part) in if table.is_wholly_readable { claim::BY_PLACE } else { claim::BY_ID } {
             values.push((name, fill(part, &values)));
         }

@@ -9,6 +9,7 @@ use super::table::missing_indexes;
 use crate::database::catalog::{Column, Table};
 use crate::database::finding::{Severity, TableFindings};
 use crate::database::{DatabaseError, Parameter, Session};
+use crate::doubt::NOTE_LENGTH_MAX;
 use crate::settings::Relay;
 use crate::sql::{literal, quoted};
 
@@ -240,6 +241,15 @@ impl<'a> Survey<'a> {
             (
                 self.column("claim").length_max.is_some_and(|max| max < CLAIM_LENGTH_MAX),
                 "{claim} is too short for the claims of a relay that runs for long. Use `text`",
+            ),
+            (
+                self.relay.destination.gateway().is_some()
+                    && self
+                        .column("last_error")
+                        .length_max
+                        .is_some_and(|max| max < NOTE_LENGTH_MAX + 3),
+                "{last_error} is too short to note since when an event may have run, so the relay can send it \
+                 after the gateway has forgotten its key. Use `text`",
             ),
             (self.table.is_unlogged, "{table} is UNLOGGED: a crash or a failover empties it"),
             (

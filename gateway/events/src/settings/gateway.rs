@@ -36,7 +36,8 @@ table! {
             example "gateway-ca.pem";
         },
         /// The gateway's policy file, or the directory of them, relative to the working directory. With it,
-        /// `check` looks whether the routes are guarded, and remember keys for long enough.
+        /// `check` looks whether the routes are guarded, and remember keys for long enough. `run` learns
+        /// from it how long an event that may have run can be retried.
         "policy" => policy: String { absent "routes are not checked"; example "policies"; },
     }
 }

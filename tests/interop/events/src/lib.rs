@@ -5,10 +5,12 @@ pub mod billing;
 pub mod broker;
 pub mod demo;
 pub mod end_to_end;
+pub mod ingress;
 pub mod process;
 pub mod shop;
 
 pub use broker::Broker;
+pub use ingress::Ingress;
 pub use oncegate_test_support::pooler::{self, Pooler};
 pub use oncegate_test_support::postgres::{self, Postgres};
 pub use process::EventsProcess;

@@ -5,7 +5,7 @@ use tokio_postgres::types::Type;
 use super::values::{Payload, Values};
 use crate::database::catalog::{Column, SAMPLE_UUID, Table};
 use crate::database::finding::{SchemaError, Severity, TableFindings};
-use crate::database::{Session, connect};
+use crate::database::{DatabaseError, Session, connect};
 use crate::relay::table::definition as outbox_definition;
 use crate::settings::{Consumer, Layout, OutboxTables};
 use crate::sql::{delete_some, literal, quoted};
@@ -204,12 +204,17 @@ impl Tables {
     }
 
     /// Writes an invented event, and rolls that back.
+    pub(super) async fn try_sample(&self) -> Result<(), DatabaseError> {
+        self.session.probe(&self.process, &self.sample.list()).await.map(drop)
+    }
+
+    /// Adds a finding if the tables refuse an invented event.
     pub(super) async fn trial(
         &self,
         consumer: &Consumer,
         findings: &mut TableFindings,
     ) -> anyhow::Result<()> {
-        match self.session.probe(&self.process, &self.sample.list()).await {
+        match self.try_sample().await {
             // A constraint may refuse the invented values, and accept real ones.
             Err(error)
                 if (error.is_about_a_value() && !error.is_missing_value())
@@ -224,7 +229,7 @@ impl Tables {
             Err(error) if error.is_permanent() => {
                 findings.add(Severity::Defect, format!("an event cannot be written: {error}"));
             }
-            written => drop(written?),
+            written => written?,
         }
         Ok(())
     }

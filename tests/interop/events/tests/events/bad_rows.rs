@@ -93,10 +93,7 @@ async fn rows_that_cannot_be_sent_are_parked_with_their_reasons() {
 #[ignore = "needs PostgreSQL: make events-test"]
 async fn an_old_row_is_parked_only_while_others_get_through() {
     let world = World::start().await;
-    world.shop.payments.always(|run| match run.body == b"0" {
-        true => Reply::status(503).header("Retry-After", "3600"),
-        false => Reply::status(201),
-    });
+    world.shop.payments.always(|run| Reply::status(if run.body == b"0" { 503 } else { 201 }));
     let rows = "INSERT INTO outbox_event (status, published_at) VALUES ('PUBLISHED', now() - interval '1 minute');
         INSERT INTO outbox_event (payload, attempts, created_at) VALUES ('0', 5, now() - interval '2 days')";
     world.sql(rows).await;

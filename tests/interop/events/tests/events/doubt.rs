@@ -1,0 +1,80 @@
+//! No job sends an event that may have run after the gateway may have forgotten its key.
+
+use oncegate_events_tests::shop::{CHARGES, write};
+use oncegate_events_tests::{Broker, EventsProcess};
+use oncegate_test_support::upstream::End;
+use oncegate_test_support::wait::until;
+use oncegate_test_support::{Policy, Reply, Route};
+
+use crate::outbox::{World, assert_told};
+
+/// The route has no probe, and forgets a key after five seconds. The response for the payload 0 is lost.
+async fn forgetful_world() -> World {
+    let world = World::with(|shop| {
+        let route = Route::guarded("charge", CHARGES)
+            .set("retention", "\"5s\"")
+            .set("keep_unknown", "\"5s\"");
+        Policy::with(&shop.payments).route(route)
+    })
+    .await;
+    world.shop.payments.always(|run| {
+        if run.body == b"0" { Reply::nothing(End::Reset) } else { Reply::status(201) }
+    });
+    world
+}
+
+/// The first event of each job shows it the retention. The API must respond while a command blocks
+/// the test's thread.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Kafka and PostgreSQL: make events-test"]
+async fn an_unknown_outcome_is_set_aside_before_the_gateway_forgets_it() {
+    let (world, broker) = (forgetful_world().await, Broker::start().await);
+    broker.create("orders", 1);
+    broker.create("orders.dead-letters", 1);
+    for payload in ["1", "0"] {
+        write(&world.outbox, "a", payload).await;
+        broker.write("orders", "a", &[format!("event-id={payload}")], payload);
+    }
+    let configuration = world.configuration(&format!(
+        "[kafka]\nbrokers = [{:?}]\n[consumer.billing]\ntopics = [\"orders\"]\npath = {CHARGES:?}",
+        broker.address()
+    ));
+    let process = EventsProcess::start(&configuration).await;
+    world
+        .until_count("outbox_event WHERE status = 'PARKED' AND last_error ~ 'forgotten its key'", 1)
+        .await;
+    until("the dead letter", async || {
+        process.log().contains("dead letter: check your API").then_some(())
+    })
+    .await;
+    let run = |arguments: &[&str]| EventsProcess::run(&configuration, arguments);
+    assert_told(&run(&["parked", "orders", "--return-all"]), 0, "1 rows stay parked");
+    assert_told(&run(&["dead-letters", "billing", "--return-all"]), 1, "send it with `--return`");
+    assert_eq!(world.bodies().len(), 4);
+
+    world.shop.payments.always(|_| Reply::status(201));
+    let id = world.value("SELECT id FROM outbox_event WHERE status = 'PARKED'").await;
+    assert_told(&run(&["parked", "orders", "--return", &id]), 0, "1 rows are due again");
+    world.until_status(&id, "PUBLISHED").await;
+    assert_told(
+        &run(&["dead-letters", "billing", "--return", "orders:0:1"]),
+        0,
+        "1 dead letters were delivered",
+    );
+}
+
+/// The route keeps keys for a day. An old row that has never been sent is not in doubt.
+#[tokio::test]
+#[ignore = "needs PostgreSQL: make events-test"]
+async fn a_row_that_a_relay_left_behind_before_the_weekend_is_parked() {
+    let world = World::start().await;
+    let rows = "INSERT INTO outbox_event (payload, status, claim, created_at, locked_at) VALUES
+        ('1', 'PUBLISHING', 'gone', now() - interval '4 days', now() - interval '3 days'),
+        ('2', 'PUBLISHING', 'gone', now() - interval '4 days', now() - interval '3 hours'),
+        ('3', 'PENDING', NULL, now() - interval '4 days', NULL)";
+    world.sql(rows).await;
+    let _relay = world.relay("").await;
+    world.until_count("outbox_event WHERE status = 'PUBLISHED' AND last_error IS NULL", 2).await;
+    world.until_count("outbox_event WHERE status = 'PARKED' AND payload = '1'", 1).await;
+    assert_eq!(world.bodies().len(), 2);
+}
