@@ -185,8 +185,25 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "{{ $labels.task }} carries no events: its settings are wrong."
+          summary: "{{ $labels.task }} has stopped, and carries no events."
           runbook: docs/guide/events-operations.md#oncegateeventsstopped
+      - alert: OncegateEventsCutOff
+        expr: "oncegate_events_cut_off == 1"
+        for: 5m
+        labels:
+          severity: page
+        annotations:
+          summary: "{{ $labels.task }} cannot use its {{ $labels.peer }}."
+          runbook: docs/guide/events-operations.md#oncegateeventscutoff
+      # A process counts when it has run for a minute, so that one that keeps crashing does not.
+      - alert: OncegateEventsGone
+        expr: "max by (job, task) (max_over_time(oncegate_events_stopped[1d])) unless max by (job, task) (oncegate_events_stopped and oncegate_events_stopped offset 1m)"
+        for: 5m
+        labels:
+          severity: page
+        annotations:
+          summary: "No process runs {{ $labels.task }}."
+          runbook: docs/guide/events-operations.md#oncegateeventsgone
       - alert: OncegateEventsLate
         expr: "max by (job, task) (oncegate_events_oldest_unfinished_seconds) > 600"
         for: 5m

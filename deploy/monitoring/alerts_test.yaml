@@ -266,3 +266,41 @@ tests:
             exp_annotations:
               summary: An event of billing has waited for more than ten minutes.
               runbook: docs/guide/events-operations.md#oncegateeventslate
+
+  # A relay loses its database for good, and the gateway for two minutes.
+  - interval: 1m
+    input_series:
+      - series: oncegate_events_cut_off{job="oncegate-events", instance="a", task="orders", peer="database"}
+        values: 0x4 1x20
+      - series: oncegate_events_cut_off{job="oncegate-events", instance="a", task="orders", peer="gateway"}
+        values: 0x9 1 1 0x10
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: OncegateEventsCutOff
+      - eval_time: 11m
+        alertname: OncegateEventsCutOff
+        exp_alerts:
+          - exp_labels: {job: oncegate-events, instance: a, task: orders, peer: database, severity: page}
+            exp_annotations:
+              summary: orders cannot use its database.
+              runbook: docs/guide/events-operations.md#oncegateeventscutoff
+
+  # The process of one job is replaced. That of another ends, and crashes each time it is started.
+  - interval: 1m
+    input_series:
+      - series: oncegate_events_stopped{job="oncegate-events", instance="a", task="orders"}
+        values: 0x9 stale
+      - series: oncegate_events_stopped{job="oncegate-events", instance="b", task="orders"}
+        values: _x11 0x20
+      - series: oncegate_events_stopped{job="oncegate-events", instance="c", task="billing"}
+        values: 0x9 stale _ _ 0 stale
+    alert_rule_test:
+      - eval_time: 9m
+        alertname: OncegateEventsGone
+      - eval_time: 16m
+        alertname: OncegateEventsGone
+        exp_alerts:
+          - exp_labels: {job: oncegate-events, task: billing, severity: page}
+            exp_annotations:
+              summary: No process runs billing.
+              runbook: docs/guide/events-operations.md#oncegateeventsgone

@@ -31,13 +31,14 @@ use tokio_util::sync::CancellationToken;
 
 use self::deliver::Delivery;
 use self::flow::ReadState;
-use self::watch::{watch_pending, watch_retention};
+use self::watch::{watch_broker, watch_retention};
 use self::workers::Workers;
+use crate::database::DatabaseError;
 use crate::kafka::{ReadError, Reader, Record};
 use crate::log_rate_limit::LogRateLimit;
-use crate::metrics::JobMetrics;
+use crate::metrics::{JobMetrics, Peer};
 use crate::progress::Progress;
-use crate::settings::Consumer;
+use crate::settings::{Consumer, Destination};
 
 /// How often finished offsets are committed.
 const COMMIT_INTERVAL: Duration = Duration::from_millis(200);
@@ -71,7 +72,8 @@ async fn consume(
     stop: CancellationToken,
     job: JobMetrics,
 ) -> Result<(), String> {
-    let Some(prepared) = stop.run_until_cancelled(start::prepare(&consumer)).await else {
+    let broker = job.contact(Peer::broker);
+    let Some(prepared) = stop.run_until_cancelled(start::prepare(&consumer, &broker)).await else {
         return Ok(());
     };
     prepared?;
@@ -105,15 +107,40 @@ async fn leave_group(reader: Reader, progress: &Mutex<Progress>) {
 
 /// How often old rows of processed events are deleted.
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(60);
+/// The same while the database is away.
+const HOUSEKEEPING_RETRY_DELAY: Duration = Duration::from_secs(5);
 
-async fn housekeeping(delivery: Arc<Delivery>, stop: CancellationToken) {
+/// Deletes old processed events. While no event is unfinished, it also keeps the state of the
+/// destination up to date, which otherwise the attempts do.
+async fn housekeeping(
+    consumer: Arc<Consumer>,
+    delivery: Arc<Delivery>,
+    progress: Arc<Mutex<Progress>>,
+    stop: CancellationToken,
+) {
     while !stop.is_cancelled() {
-        match delivery.effect.delete_old().await {
+        let deleted = delivery.effect.delete_old().await;
+        // `check` warns of a role that may not delete. Its events are delivered.
+        let is_refusal =
+            |error: &anyhow::Error| error.downcast_ref().is_some_and(DatabaseError::is_permanent);
+        let failure = deleted.as_ref().err().filter(|error| !is_refusal(error));
+        if progress.lock().oldest().is_none() {
+            match (&consumer.destination, failure) {
+                (_, Some(error)) => delivery.contact.failed(&format!("{error:#}")),
+                (Destination::Outbox(_), None) => delivery.contact.reached(),
+                (Destination::Routes { .. } | Destination::Topic { .. }, None) => {
+                    delivery.contact.forget_failure()
+                }
+            }
+        }
+        let pause =
+            if failure.is_some() { HOUSEKEEPING_RETRY_DELAY } else { HOUSEKEEPING_INTERVAL };
+        match deleted {
             Ok(true) => continue,
             Ok(false) => {}
             Err(error) => tracing::debug!("old events were not forgotten: {error:#}"),
         }
-        stop.run_until_cancelled(sleep(HOUSEKEEPING_INTERVAL)).await;
+        stop.run_until_cancelled(sleep(pause)).await;
     }
 }
 
@@ -138,10 +165,16 @@ impl ConsumerLoop {
     ) -> anyhow::Result<Self> {
         let progress = Arc::new(Mutex::new(Progress::default()));
         let reader = Reader::join(&consumer, Arc::clone(&progress))?;
-        let delivery = Arc::new(Delivery::new(Arc::clone(&consumer), stop)?);
-        tokio::spawn(housekeeping(Arc::clone(&delivery), stop.clone()));
+        let destination = job.contact(Peer::of(&consumer.destination));
+        let delivery = Arc::new(Delivery::new(Arc::clone(&consumer), destination, stop)?);
+        tokio::spawn(housekeeping(
+            Arc::clone(&consumer),
+            Arc::clone(&delivery),
+            Arc::clone(&progress),
+            stop.clone(),
+        ));
         tokio::spawn(watch_retention(Arc::clone(&consumer), Arc::clone(&delivery), stop.clone()));
-        watch_pending(&consumer, Arc::clone(&progress), stop.clone())?;
+        watch_broker(Arc::clone(&consumer), Arc::clone(&progress), job.clone(), stop.clone())?;
         let workers = Workers::new(&consumer, delivery, Arc::clone(&progress), job.clone());
         let warnings = LogRateLimit::default();
         Ok(Self {
@@ -254,7 +287,7 @@ impl ConsumerLoop {
         let mut progress = self.progress.lock();
         let (positions, oldest) = (progress.take_finished(), progress.oldest());
         if progress.is_member {
-            self.job.set_connected(true);
+            self.job.has_begun();
         }
         drop(progress);
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
 use prometheus_client::encoding::text::encode;
@@ -13,6 +14,8 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
+
+use crate::settings::Destination;
 
 /// The label `outcome` of an attempt.
 #[derive(Clone, Copy, Debug, Hash, PartialEq, Eq, EncodeLabelValue)]
@@ -35,7 +38,52 @@ struct OutcomeLabels {
     outcome: Outcome,
 }
 
+/// The label `peer`: a server that a job needs.
+#[derive(Clone, Copy, Debug, Hash, PartialEq, Eq, PartialOrd, Ord, EncodeLabelValue)]
+#[allow(non_camel_case_types)]
+pub(crate) enum Peer {
+    database,
+    broker,
+    gateway,
+}
+
+impl Peer {
+    pub(crate) fn of(destination: &Destination) -> Self {
+        match destination {
+            Destination::Routes { .. } => Self::gateway,
+            Destination::Topic { .. } => Self::broker,
+            Destination::Outbox(_) => Self::database,
+        }
+    }
+}
+
+#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
+struct PeerLabels {
+    task: String,
+    peer: Peer,
+}
+
 type FloatGauge = Gauge<f64, AtomicU64>;
+
+/// What keeps one job from being ready.
+#[derive(Default)]
+struct Health {
+    has_begun: bool,
+    stopped: Option<String>,
+    cut_off: BTreeMap<Peer, String>,
+}
+
+impl Health {
+    fn unready_reason(&self) -> Option<String> {
+        let stopped = self.stopped.as_ref().map(|reason| format!("stopped: {reason}"));
+        let cut_off = self.cut_off.first_key_value();
+        stopped
+            .or_else(|| {
+                cut_off.map(|(peer, reason)| format!("it cannot use its {peer:?}: {reason}"))
+            })
+            .or_else(|| (!self.has_begun).then(|| "it has not begun yet".to_owned()))
+    }
+}
 
 #[derive(Default)]
 pub(crate) struct Metrics {
@@ -47,8 +95,9 @@ pub(crate) struct Metrics {
     parked: Family<JobLabels, Gauge>,
     in_flight: Family<JobLabels, Gauge>,
     stopped: Family<JobLabels, Gauge>,
-    /// Why each job is not ready; empty if it is.
-    health: Mutex<BTreeMap<String, String>>,
+    last_contact: Family<PeerLabels, FloatGauge>,
+    cut_off: Family<PeerLabels, Gauge>,
+    health: Mutex<BTreeMap<String, Health>>,
 }
 
 impl Metrics {
@@ -83,8 +132,18 @@ impl Metrics {
         );
         registry.register(
             "stopped",
-            "1 when a job has stopped because its settings are wrong",
+            "1 when a job has stopped because it cannot deliver any event",
             metrics.stopped.clone(),
+        );
+        registry.register(
+            "last_contact_timestamp_seconds",
+            "When a job last reached its database, its broker or the gateway",
+            metrics.last_contact.clone(),
+        );
+        registry.register(
+            "cut_off",
+            "1 while a job cannot use its database, its broker or the gateway",
+            metrics.cut_off.clone(),
         );
         metrics.registry = registry;
         Arc::new(metrics)
@@ -101,15 +160,23 @@ impl Metrics {
     /// Why jobs are not ready, one per line; empty if all are.
     pub(crate) fn unready_reasons(&self) -> String {
         let health = self.health.lock();
-        let unready = health.iter().filter(|(_, reason)| !reason.is_empty());
-        unready.map(|(job, reason)| format!("{job}: {reason}\n")).collect()
+        let line =
+            |(job, own): (&String, &Health)| Some(format!("{job}: {}\n", own.unready_reason()?));
+        health.iter().filter_map(line).collect()
+    }
+
+    /// Each job that has stopped, with its reason.
+    pub(crate) fn stop_reasons(&self) -> Vec<String> {
+        let health = self.health.lock();
+        let line =
+            |(job, own): (&String, &Health)| Some(format!("{job}: {}", own.stopped.as_ref()?));
+        health.iter().filter_map(line).collect()
     }
 
     /// The metrics of one job.
     pub(crate) fn job(self: &Arc<Self>, name: &str) -> JobMetrics {
         let job = JobMetrics { name: name.to_owned(), all: Arc::clone(self) };
-        job.all.stopped.get_or_create(&job.label()).set(0);
-        job.set_health("it has not begun yet");
+        job.set_stopped(None);
         job
     }
 }
@@ -126,23 +193,31 @@ impl JobMetrics {
         JobLabels { task: self.name.clone() }
     }
 
-    fn set_health(&self, reason: &str) {
-        let mut health = self.all.health.lock();
-        health.insert(self.name.clone(), reason.to_owned());
+    fn change_health(&self, change: impl FnOnce(&mut Health)) {
+        change(self.all.health.lock().entry(self.name.clone()).or_default());
     }
 
-    /// Sets whether its database or its broker answers.
-    pub(crate) fn set_connected(&self, is_connected: bool) {
-        self.set_health(if is_connected {
-            ""
-        } else {
-            "its database or its broker does not answer"
-        });
+    /// Notes that it has accepted its table, or joined its group.
+    pub(crate) fn has_begun(&self) {
+        self.change_health(|health| health.has_begun = true);
     }
 
-    pub(crate) fn stopped(&self, reason: &str) {
-        self.all.stopped.get_or_create(&self.label()).set(1);
-        self.set_health(&format!("stopped: {reason}"));
+    /// Sets why it has stopped, or that it works again. A delivery also shows the latter.
+    pub(crate) fn set_stopped(&self, reason: Option<String>) {
+        self.all.stopped.get_or_create(&self.label()).set(reason.is_some().into());
+        self.change_health(|health| health.stopped = reason);
+    }
+
+    /// Whether no job of the process works.
+    pub(crate) fn have_all_stopped(&self) -> bool {
+        self.all.health.lock().values().all(|health| health.stopped.is_some())
+    }
+
+    pub(crate) fn contact(&self, peer: Peer) -> Contact {
+        let label = PeerLabels { task: self.name.clone(), peer };
+        let last = self.all.last_contact.get_or_create(&label).clone();
+        let is_cut_off = self.all.cut_off.get_or_create(&label).clone();
+        Contact { job: self.clone(), peer, last, is_cut_off }
     }
 
     pub(crate) fn set_in_flight(&self, rows: usize) {
@@ -154,6 +229,12 @@ impl JobMetrics {
     pub(crate) fn count(&self, outcome: Outcome, events: usize) {
         let label = OutcomeLabels { task: self.name.clone(), outcome };
         self.all.events.get_or_create(&label).inc_by(events as u64);
+        if outcome == Outcome::done
+            && events > 0
+            && self.all.stopped.get_or_create(&self.label()).get() > 0
+        {
+            self.set_stopped(None);
+        }
     }
 
     pub(crate) fn returned(&self, rows: u64) {
@@ -172,5 +253,60 @@ impl JobMetrics {
         self.all.oldest.get_or_create(&label).set(oldest);
         self.all.oldest_publishing.get_or_create(&label).set(oldest_publishing);
         self.all.parked.get_or_create(&label).set(parked);
+    }
+}
+
+/// Whether a job can use one of its peers. Noting a success is cheap enough for each event.
+#[derive(Clone)]
+pub(crate) struct Contact {
+    job: JobMetrics,
+    peer: Peer,
+    last: FloatGauge,
+    is_cut_off: Gauge,
+}
+
+impl Contact {
+    pub(crate) fn reached(&self) {
+        self.last
+            .set(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64());
+        self.forget_failure();
+    }
+
+    /// Makes the job unready until it reaches the peer again.
+    pub(crate) fn failed(&self, reason: &str) {
+        self.job.change_health(|health| {
+            self.is_cut_off.set(1);
+            health.cut_off.insert(self.peer, reason.lines().next().unwrap_or_default().to_owned());
+        });
+    }
+
+    /// Call this when no event is unfinished. Another process may have delivered the one that failed,
+    /// so that this one has no reason to try again.
+    pub(crate) fn forget_failure(&self) {
+        if self.is_cut_off.get() > 0 {
+            self.job.change_health(|health| {
+                self.is_cut_off.set(0);
+                health.cut_off.remove(&self.peer);
+            });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_job_is_unready_while_any_of_its_peers_fails() {
+        let metrics = Metrics::new();
+        let job = metrics.job("orders");
+        let [database, gateway] = [Peer::database, Peer::gateway].map(|peer| job.contact(peer));
+        job.has_begun();
+        gateway.failed("no connection");
+        database.reached();
+        assert_eq!(metrics.unready_reasons(), "orders: it cannot use its gateway: no connection\n");
+        assert!(metrics.encode().contains("cut_off{task=\"orders\",peer=\"gateway\"} 1"));
+        gateway.reached();
+        assert_eq!(metrics.unready_reasons(), "");
     }
 }

@@ -1,78 +1,111 @@
-//! Starts all jobs, and shuts them down on a signal.
+//! Starts all jobs, restarts those that stop, and shuts them down on a signal.
 
 use std::io::Write;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Context as _;
 use oncegate_config::terminal::output;
+use oncegate_core::internal::backoff::Backoff;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::metrics::{JobMetrics, Metrics};
 use crate::settings::Settings;
 use crate::{consumer, relay};
 
-/// Runs every job until SIGTERM or SIGINT, or until all have stopped. A job whose settings are
-/// wrong stops alone: the others go on.
+/// The pause before a job that has stopped is started again.
+const RESTART_BACKOFF: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(300));
+/// A job that was started again counts as stopped until it delivers an event, or has run for this long.
+const RECOVERED_AFTER: Duration = Duration::from_secs(60);
+
+/// Runs every job until SIGTERM or SIGINT, or until all have stopped.
 pub(crate) async fn run(settings: Settings) -> anyhow::Result<()> {
     let stop = CancellationToken::new();
     let metrics = Metrics::new();
     let listener = TcpListener::bind(settings.admin).await;
-    let listener = listener.with_context(|| format!("`admin.address` {}", settings.admin))?;
+    let listener = listener.with_context(|| {
+        format!("`admin.address` {} (each process on a machine needs its own, for example from ONCEGATE_ADMIN__ADDRESS)", settings.admin)
+    })?;
     writeln!(output(), "admin on http://{}", listener.local_addr()?)?;
     tokio::spawn(crate::admin::serve(listener, Arc::clone(&metrics), stop.clone()));
-    let process = format!("{:032x}", random()?);
+    // All jobs are known before the first can stop.
+    let relays: Vec<_> =
+        settings.relays.into_iter().map(|own| (metrics.job(&own.name), Arc::new(own))).collect();
+    let consumers: Vec<_> =
+        settings.consumers.into_iter().map(|own| (metrics.job(&own.name), Arc::new(own))).collect();
     let mut jobs = JoinSet::new();
-    for (number, relay) in settings.relays.into_iter().map(Arc::new).enumerate() {
-        let job = metrics.job(&relay.name);
-        tracing::info!(relay = relay.name, table = relay.table, "started");
-        let running = relay::run(relay, format!("{process}-{number}"), stop.clone(), job.clone());
-        jobs.spawn(report_failure(job, running));
+    for (number, (job, relay)) in relays.into_iter().enumerate() {
+        jobs.spawn(supervise(job, stop.clone(), move |stop, job| {
+            let relay = Arc::clone(&relay);
+            tracing::info!(relay = relay.name, table = relay.table, "started");
+            async move { relay::run(relay, format!("{:032x}-{number}", random()?), stop, job).await }
+        }));
     }
-    for consumer in settings.consumers.into_iter().map(Arc::new) {
-        let job = metrics.job(&consumer.name);
-        tracing::info!(consumer = consumer.name, group = consumer.group, "started");
-        let running = consumer::run(consumer, stop.clone(), job.clone());
-        jobs.spawn(report_failure(job, running));
+    for (job, consumer) in consumers {
+        jobs.spawn(supervise(job, stop.clone(), move |stop, job| {
+            tracing::info!(consumer = consumer.name, group = consumer.group, "started");
+            consumer::run(Arc::clone(&consumer), stop, job)
+        }));
     }
-    wait_for_jobs(jobs, stop).await
+    wait_for_jobs(jobs, stop).await?;
+    let reasons = metrics.stop_reasons();
+    anyhow::ensure!(reasons.is_empty(), "{}", reasons.join("\n"));
+    Ok(())
 }
 
-/// Runs a job. If it fails, logs that, sets its metric, and adds its name to the error.
-async fn report_failure(
+/// Runs a job, and starts it again with new connections whenever it stops. No service manager would
+/// do that while other jobs keep the process alive. When all jobs have stopped, the process ends.
+async fn supervise<Running>(
     job: JobMetrics,
-    running: impl Future<Output = Result<(), String>>,
-) -> Result<(), String> {
-    running.await.map_err(|reason| {
-        job.stopped(&reason);
+    stop: CancellationToken,
+    start: impl Fn(CancellationToken, JobMetrics) -> Running,
+) where
+    Running: Future<Output = Result<(), String>> + Send + 'static,
+{
+    let mut failures = 0_u32;
+    loop {
+        let own_stop = stop.child_token();
+        let mut running = tokio::spawn(start(own_stop.clone(), job.clone()));
+        let ended = match timeout(RECOVERED_AFTER, &mut running).await {
+            Ok(ended) => ended,
+            Err(_) => {
+                job.set_stopped(None);
+                failures = 0;
+                running.await
+            }
+        };
+        // This ends the job's background tasks.
+        own_stop.cancel();
+        let Err(reason) = ended.unwrap_or_else(|error| Err(error.to_string())) else { return };
         tracing::error!(task = job.name, "stopped: {reason}");
-        format!("{}: {reason}", job.name)
-    })
+        job.set_stopped(Some(reason));
+        if job.have_all_stopped() {
+            stop.cancel();
+        }
+        if stop.run_until_cancelled(sleep(RESTART_BACKOFF.delay_after(failures))).await.is_none() {
+            return;
+        }
+        failures = failures.saturating_add(1);
+    }
 }
 
-async fn wait_for_jobs(
-    mut jobs: JoinSet<Result<(), String>>,
-    stop: CancellationToken,
-) -> anyhow::Result<()> {
+async fn wait_for_jobs(mut jobs: JoinSet<()>, stop: CancellationToken) -> anyhow::Result<()> {
     let mut terminated = signal(SignalKind::terminate())?;
     let mut interrupted = signal(SignalKind::interrupt())?;
-    let mut reasons = Vec::new();
     loop {
         tokio::select! {
             ended = jobs.join_next() => match ended {
-                None => break,
-                Some(Ok(Ok(()))) => {}
-                Some(Ok(Err(reason))) => reasons.push(reason),
-                Some(Err(error)) => reasons.push(format!("a job failed: {error}")),
+                None => return Ok(()),
+                Some(ended) => ended.context("a job failed")?,
             },
             _ = terminated.recv() => begin_shutdown(&stop),
             _ = interrupted.recv() => begin_shutdown(&stop),
         }
     }
-    anyhow::ensure!(reasons.is_empty(), "{}", reasons.join("\n"));
-    Ok(())
 }
 
 fn begin_shutdown(stop: &CancellationToken) {
@@ -83,9 +116,9 @@ fn begin_shutdown(stop: &CancellationToken) {
 }
 
 /// A random id, so that no two processes make the same claims.
-fn random() -> anyhow::Result<u128> {
+fn random() -> Result<u128, String> {
     let mut bytes = [0; 16];
     let random = rustls::crypto::ring::default_provider().secure_random;
-    random.fill(&mut bytes).map_err(|_| anyhow::anyhow!("this machine has no random numbers"))?;
+    random.fill(&mut bytes).map_err(|_| "this machine has no random numbers".to_owned())?;
     Ok(u128::from_le_bytes(bytes))
 }

@@ -30,7 +30,7 @@ use self::claims::{Claimed, Claims};
 use self::row::{RowOutcome, RowResult};
 use crate::database::finding::SchemaError;
 use crate::log_rate_limit::LogRateLimit;
-use crate::metrics::{JobMetrics, Outcome};
+use crate::metrics::{Contact, JobMetrics, Outcome, Peer};
 use crate::settings::Relay;
 
 const DATABASE_RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -44,13 +44,15 @@ pub(crate) async fn run(
     stop: CancellationToken,
     job: JobMetrics,
 ) -> Result<(), String> {
-    let target = Target::new(&relay).map_err(|error| format!("{error:#}"))?;
+    let target = Target::new(&relay, job.contact(Peer::of(&relay.destination)));
+    let target = target.map_err(|error| format!("{error:#}"))?;
     let (reports, results) = mpsc::unbounded_channel();
     let now = Instant::now();
     let mut task = RelayLoop {
         claims: Claims::new(Arc::clone(&relay), &instance),
         target,
         relay,
+        database: job.contact(Peer::database),
         job,
         reports,
         in_flight: 0,
@@ -71,6 +73,7 @@ struct RelayLoop {
     claims: Claims,
     target: Arc<Target>,
     job: JobMetrics,
+    database: Contact,
     reports: mpsc::UnboundedSender<ChainReport>,
     /// Rows that were claimed and are not settled yet.
     in_flight: usize,
@@ -144,7 +147,11 @@ impl RelayLoop {
         let deadline = Instant::now() + self.relay.deadline;
         match self.claims.claim(wanted, self.free_bytes()).await {
             Ok(Claimed { rows, has_more }) => {
-                self.job.set_connected(true);
+                self.job.has_begun();
+                // Outcomes that are still unsettled have failed to be stored.
+                if self.unsettled.is_empty() {
+                    self.database.reached();
+                }
                 let pause = if has_more { Duration::ZERO } else { self.relay.poll };
                 self.next_claim = Instant::now() + pause;
                 if !rows.is_empty() {
@@ -163,7 +170,7 @@ impl RelayLoop {
     }
 
     fn database_failed(&mut self, error: &anyhow::Error) {
-        self.job.set_connected(false);
+        self.database.failed(&format!("{error:#}"));
         if error.is::<SchemaError>() && !self.claims.has_begun() {
             self.stopped = Some(format!("{error:#}"));
             return;
@@ -187,6 +194,7 @@ impl RelayLoop {
     async fn settle(&mut self) {
         match self.claims.settle(&self.unsettled).await {
             Ok(parked) => {
+                self.database.reached();
                 self.in_flight -= self.unsettled.len();
                 self.in_flight_bytes -= self.unsettled.iter().map(|row| row.size).sum::<usize>();
                 if self.in_flight == 0 {

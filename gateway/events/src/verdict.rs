@@ -8,6 +8,8 @@ use std::time::Duration;
 use http::{HeaderMap, StatusCode, header};
 use httpdate::parse_http_date;
 
+use crate::metrics::Contact;
+
 /// A longer `Retry-After` is not followed. It is usually a timestamp, or in milliseconds.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(86_400);
 
@@ -33,6 +35,20 @@ pub(crate) enum Verdict {
     Misconfigured(String),
     /// It got a success that the gateway has not confirmed. If it has run, it would run again.
     Unguarded(String),
+}
+
+impl Verdict {
+    /// Notes whether the attempt has shown that the job can use its destination.
+    pub(crate) fn report(&self, destination: &Contact) {
+        match self {
+            Self::Done | Self::Busy(..) | Self::Failed(..) => destination.reached(),
+            Self::Unreachable(_, reason) | Self::Misconfigured(reason) => {
+                destination.failed(reason)
+            }
+            // These can come about without a response of the destination.
+            Self::Running(_) | Self::Suspect(_) | Self::Reject(_) | Self::Unguarded(_) => {}
+        }
+    }
 }
 
 /// What a job knows about the route of a request.

@@ -18,6 +18,7 @@ use crate::blame::{Blame, Decision};
 use crate::gateway_client::LEARNING_TIME;
 use crate::kafka::{Record, WriteError};
 use crate::log_rate_limit::LogRateLimit;
+use crate::metrics::Contact;
 use crate::settings::{Consumer, Tombstones};
 use crate::verdict::Verdict;
 
@@ -43,6 +44,8 @@ pub(super) struct Delivery {
     pub(super) effect: Effect,
     dead_letters: DeadLetters,
     blame: Blame,
+    /// With the destination.
+    pub(super) contact: Contact,
     /// Fires when no new attempt may begin.
     pub(super) stop: CancellationToken,
     has_seen_an_id: AtomicBool,
@@ -50,12 +53,17 @@ pub(super) struct Delivery {
 }
 
 impl Delivery {
-    pub(super) fn new(consumer: Arc<Consumer>, stop: &CancellationToken) -> anyhow::Result<Self> {
+    pub(super) fn new(
+        consumer: Arc<Consumer>,
+        contact: Contact,
+        stop: &CancellationToken,
+    ) -> anyhow::Result<Self> {
         Ok(Self {
             effect: Effect::new(&consumer, LEARNING_TIME)?,
             dead_letters: DeadLetters::new(Arc::clone(&consumer)),
             consumer,
             blame: Blame::default(),
+            contact,
             stop: stop.child_token(),
             has_seen_an_id: AtomicBool::new(false),
             warnings: Mutex::default(),
@@ -138,6 +146,7 @@ impl Delivery {
             // The producer or the settings may be wrong, and not this record.
             Err(reason) => Verdict::Suspect(reason),
         };
+        verdict.report(&self.contact);
         // The age goes by the timestamp, which survives restarts.
         let age = || record.created().and_then(|created| created.elapsed().ok());
         let is_old =

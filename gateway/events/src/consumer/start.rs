@@ -10,12 +10,13 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use crate::kafka::{Inspector, ReadError};
+use crate::metrics::Contact;
 use crate::settings::{Consumer, Start};
 
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// Returns when the group may be joined. It waits out an outage.
-pub(super) async fn prepare(consumer: &Arc<Consumer>) -> Result<(), String> {
+pub(super) async fn prepare(consumer: &Arc<Consumer>, broker: &Contact) -> Result<(), String> {
     let Some(start) = consumer.start.filter(|start| *start != Start::Earliest) else {
         return Ok(());
     };
@@ -26,6 +27,7 @@ pub(super) async fn prepare(consumer: &Arc<Consumer>) -> Result<(), String> {
         if let Some(ReadError::Fatal(reason)) = error.downcast_ref() {
             return Err(reason.clone());
         }
+        broker.failed(&format!("{error:#}"));
         tracing::warn!(
             consumer = consumer.name,
             "the start of the group is not set yet: {error:#}"

@@ -1,9 +1,9 @@
-//! Background checks of a consumer: records that it never receives, and a deduplication window that
-//! is too short for its topics.
+//! Background checks of a consumer: whether its broker responds, records that it never receives, and
+//! a deduplication window that is too short for its topics.
 
 use std::sync::Arc;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::deliver::Delivery;
 use crate::kafka::{Inspector, Record, Scanner};
+use crate::metrics::{JobMetrics, Peer};
 use crate::progress::{PendingRecord, Progress};
 use crate::retention::DedupWindow;
 use crate::settings::Consumer;
@@ -19,41 +20,60 @@ use crate::settings::Consumer;
 /// One record of each partition is enough.
 const PREFETCH_BYTES: usize = 256 << 10;
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// A consumer that has not joined its group after this time is cut off.
+const JOIN_TIME_MAX: Duration = Duration::from_secs(120);
 /// How often a warning is repeated while it applies.
 const WARNING_INTERVAL: Duration = Duration::from_secs(3_600);
 
-/// Asks the broker for uncommitted records, so that their age is known even if they are never
-/// fetched. The thread is not joined, because a request takes long without a broker.
-pub(super) fn watch_pending(
-    consumer: &Consumer,
+/// Asks the broker regularly, because a consumer that is cut off looks like an idle one. The thread is
+/// not joined, because a request takes long without a broker.
+pub(super) fn watch_broker(
+    consumer: Arc<Consumer>,
     progress: Arc<Mutex<Progress>>,
+    job: JobMetrics,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
-    let scanner = Scanner::new(consumer, PREFETCH_BYTES)?;
-    let name = consumer.name.clone();
+    let scanner = Scanner::new(&consumer, PREFETCH_BYTES)?;
+    let (contact, started) = (job.contact(Peer::broker), Instant::now());
+    let watch = BrokerWatch { consumer, scanner, progress };
     thread::spawn(move || {
         while !stop.is_cancelled() {
-            let owned = progress.lock().owned();
-            let mut pending = Vec::new();
-            let read = scanner.pending(
-                &owned,
-                |Record { topic, partition, offset, timestamp, .. }| {
-                    pending.push(PendingRecord { topic, partition, offset, timestamp });
-                },
-            );
-            match read {
-                Ok(()) => {
-                    let mut progress = progress.lock();
-                    progress.set_pending(pending);
+            match watch.look() {
+                Err(error) => contact.failed(&format!("{error:#}")),
+                Ok(()) if !watch.progress.lock().is_member && started.elapsed() > JOIN_TIME_MAX => {
+                    contact.failed("it has not joined its group");
                 }
-                Err(error) => {
-                    tracing::debug!(consumer = name, "no look at waiting records: {error:#}");
-                }
+                Ok(()) => contact.reached(),
             }
             thread::sleep(CHECK_INTERVAL);
         }
     });
     Ok(())
+}
+
+struct BrokerWatch {
+    consumer: Arc<Consumer>,
+    scanner: Scanner,
+    progress: Arc<Mutex<Progress>>,
+}
+
+impl BrokerWatch {
+    /// Asks for uncommitted records, so that their age is known even if they are never fetched.
+    fn look(&self) -> anyhow::Result<()> {
+        let owned = self.progress.lock().owned();
+        if owned.is_empty() {
+            self.scanner.ping(&self.consumer.topics)?;
+        }
+        let mut pending = Vec::new();
+        self.scanner.pending(
+            &owned,
+            |Record { topic, partition, offset, timestamp, .. }| {
+                pending.push(PendingRecord { topic, partition, offset, timestamp });
+            },
+        )?;
+        self.progress.lock().set_pending(pending);
+        Ok(())
+    }
 }
 
 /// Warns if a topic keeps records for longer than the gateway or the database deduplicates them.

@@ -19,7 +19,7 @@ use super::context::Context;
 use super::member::start_offsets;
 use super::message::record;
 use super::types::{ReadError, Record};
-use crate::settings::Consumer;
+use crate::settings::{Consumer, Subscription};
 
 /// How long the broker may be silent.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -42,13 +42,28 @@ impl Scanner {
         Ok(Self { consumer: consumer.context("the Kafka client cannot be set up")? })
     }
 
+    /// Fails if no broker responds.
+    pub(crate) fn ping(&self, topics: &[Subscription]) -> anyhow::Result<()> {
+        self.serve();
+        // The metadata of one topic is smaller than that of all.
+        let named = topics.iter().find(|topic| matches!(topic, Subscription::Topic(_)));
+        let metadata =
+            self.consumer.fetch_metadata(named.map(Subscription::as_str), REQUEST_TIMEOUT);
+        Ok(metadata.map(drop).map_err(|error| self.error(&error))?)
+    }
+
+    /// Lets the client get its token, and report its errors.
+    fn serve(&self) {
+        while self.consumer.poll(EVENTS_WAIT).is_some() {}
+    }
+
     /// Visits the first record of each partition that the group has not committed.
     pub(crate) fn pending(
         &self,
         partitions: &[(Arc<str>, i32)],
         mut visit: impl FnMut(Record),
     ) -> anyhow::Result<()> {
-        while self.consumer.poll(EVENTS_WAIT).is_some() {}
+        self.serve();
         let mut topics = BTreeMap::<&str, TopicPartitionList>::new();
         for (topic, partition) in partitions {
             topics.entry(topic).or_default().add_partition(topic, *partition);

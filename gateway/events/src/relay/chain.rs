@@ -11,6 +11,7 @@ use tokio::time::{Instant, timeout_at};
 use super::row::{Row, RowOutcome, RowResult};
 use crate::blame::{Blame, Decision};
 use crate::gateway_client::{LEARNING_TIME, Timing};
+use crate::metrics::Contact;
 use crate::sender::Sender;
 use crate::settings::Relay;
 use crate::verdict::Verdict;
@@ -31,12 +32,13 @@ pub(super) enum ChainReport {
 pub(super) struct Target {
     sender: Sender,
     blame: Blame,
+    contact: Contact,
 }
 
 impl Target {
-    pub(super) fn new(relay: &Relay) -> anyhow::Result<Arc<Self>> {
+    pub(super) fn new(relay: &Relay, contact: Contact) -> anyhow::Result<Arc<Self>> {
         let sender = Sender::new(&relay.destination, &relay.outgoing, LEARNING_TIME)?;
-        Ok(Arc::new(Self { sender, blame: Blame::default() }))
+        Ok(Arc::new(Self { sender, blame: Blame::default(), contact }))
     }
 
     /// Makes one attempt. All attempts are identical.
@@ -49,6 +51,7 @@ impl Target {
             None => self.sender.send(&event, timing, &mut doubt).await,
         };
         row.doubt = doubt;
+        verdict.report(&self.contact);
         self.blame.decide(attempt, verdict, row.is_old)
     }
 }

@@ -7,7 +7,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::outbox::Outbox;
 use crate::log_rate_limit::LogRateLimit;
-use crate::metrics::JobMetrics;
+use crate::metrics::{JobMetrics, Peer};
 use crate::settings::Relay;
 
 const INTERVAL_MAX: Duration = Duration::from_secs(10);
@@ -48,6 +48,9 @@ async fn clean(
     }
     let stats = outbox.stats().await?;
     job.set_table_stats(stats.oldest, stats.oldest_publishing, stats.parked);
+    if stats.oldest <= 0.0 {
+        job.contact(Peer::of(&relay.destination)).forget_failure();
+    }
     if stats.has_other_goal {
         tracing::warn!(relay = relay.name, "{OTHER_GOAL}");
     }

@@ -11,6 +11,7 @@ mod definitions;
 mod demo;
 mod doubt;
 mod group;
+mod health;
 mod inbox;
 mod not_its_fault;
 mod offsets;
