@@ -179,6 +179,14 @@ groups:
         annotations:
           summary: "Somebody calls the admin API with wrong tokens."
           runbook: docs/operations/runbook.md#oncegatetokenguessed
+      - alert: OncegateEventsLost
+        expr: "sum by (job, task) ((oncegate_events_losses_total unless oncegate_events_losses_total offset 1h) or increase(oncegate_events_losses_total[1h])) > 0"
+        for: 0m
+        labels:
+          severity: page
+        annotations:
+          summary: "A topic of {{ $labels.task }} has lost records."
+          runbook: docs/guide/events-operations.md#oncegateeventslost
       - alert: OncegateEventsStopped
         expr: "oncegate_events_stopped == 1"
         for: 0m

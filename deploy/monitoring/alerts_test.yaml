@@ -304,3 +304,17 @@ tests:
             exp_annotations:
               summary: No process runs billing.
               runbook: docs/guide/events-operations.md#oncegateeventsgone
+
+  # The first loss of a consumer is seen although there was no counter before it.
+  - interval: 1m
+    input_series:
+      - series: oncegate_events_losses_total{job="oncegate-events", instance="a", task="billing"}
+        values: _x5 1x30
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: OncegateEventsLost
+        exp_alerts:
+          - exp_labels: {job: oncegate-events, task: billing, severity: page}
+            exp_annotations:
+              summary: A topic of billing has lost records.
+              runbook: docs/guide/events-operations.md#oncegateeventslost

@@ -77,14 +77,19 @@ async fn consume(
         return Ok(());
     };
     prepared?;
-    let mut consumer_loop =
-        ConsumerLoop::begin(consumer, &stop, job).map_err(|error| format!("{error:#}"))?;
-    consumer_loop.until_done(&stop).await;
-    consumer_loop.workers.report();
-    consumer_loop.note_positions();
-    let ConsumerLoop { reader, progress, workers, .. } = consumer_loop;
-    leave_group(reader, &progress).await;
-    workers.reason().map_or(Ok(()), Err)
+    while !stop.is_cancelled() {
+        // It also fires when a topic was created again. Joining anew then reads that from its beginning.
+        let leave = stop.child_token();
+        let consumer_loop = ConsumerLoop::begin(Arc::clone(&consumer), &leave, job.clone());
+        let mut consumer_loop = consumer_loop.map_err(|error| format!("{error:#}"))?;
+        consumer_loop.until_done(&leave).await;
+        consumer_loop.workers.report();
+        consumer_loop.note_positions();
+        let ConsumerLoop { reader, progress, workers, .. } = consumer_loop;
+        leave_group(reader, &progress).await;
+        workers.reason().map_or(Ok(()), Err)?;
+    }
+    Ok(())
 }
 
 /// Commits the finished offsets and leaves the group. Without a broker that takes minutes, so the
@@ -262,6 +267,11 @@ impl ConsumerLoop {
                 if self.warnings.is_due() {
                     tracing::warn!(consumer = self.consumer.name, "Kafka failed: {reason}");
                 }
+            }
+            Err(ReadError::Lost(reason)) => {
+                self.job.count_loss();
+                self.has_left_out = true;
+                self.workers.stop(reason);
             }
             Err(ReadError::Fatal(reason)) => {
                 self.has_left_out = true;

@@ -12,6 +12,8 @@ mod config;
 #[cfg(feature = "kafka")]
 mod context;
 #[cfg(feature = "kafka")]
+mod epoch;
+#[cfg(feature = "kafka")]
 mod inspector;
 #[cfg(feature = "kafka")]
 mod member;

@@ -90,6 +90,7 @@ pub(crate) struct Metrics {
     registry: Registry,
     events: Family<OutcomeLabels, Counter>,
     returned: Family<JobLabels, Counter>,
+    losses: Family<JobLabels, Counter>,
     oldest: Family<JobLabels, FloatGauge>,
     oldest_publishing: Family<JobLabels, FloatGauge>,
     parked: Family<JobLabels, Gauge>,
@@ -123,6 +124,11 @@ impl Metrics {
             "oldest_publishing_seconds",
             "How long the oldest PUBLISHING row has been claimed",
             metrics.oldest_publishing.clone(),
+        );
+        registry.register(
+            "losses",
+            "Times that a consumer found that its topic has lost records",
+            metrics.losses.clone(),
         );
         registry.register("parked", "Rows that wait for an operator", metrics.parked.clone());
         registry.register(
@@ -239,6 +245,10 @@ impl JobMetrics {
 
     pub(crate) fn returned(&self, rows: u64) {
         self.all.returned.get_or_create(&self.label()).inc_by(rows);
+    }
+
+    pub(crate) fn count_loss(&self) {
+        self.all.losses.get_or_create(&self.label()).inc();
     }
 
     /// Sets the age of the oldest unfinished record, in seconds.

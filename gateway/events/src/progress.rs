@@ -23,6 +23,8 @@ pub(crate) struct Position {
     pub(crate) partition: i32,
     /// The offset of the first record that is not finished.
     pub(crate) next: i64,
+    /// The leader epoch in which the partition has reached that offset.
+    pub(crate) epoch: Option<i32>,
 }
 
 type TopicPartition = (Arc<str>, i32);
@@ -60,12 +62,33 @@ pub(crate) struct Partition {
     read_to: Option<i64>,
     /// The offset that was last given out to be committed.
     committed: Option<i64>,
+    /// Each leader epoch that was read, by its first offset.
+    epochs: BTreeMap<i64, Option<i32>>,
+    /// The committed position at which reading began, until the first record arrives.
+    pub(crate) unverified_start: Option<Position>,
+    /// Whether the group had no offset when the partition was assigned.
+    pub(crate) lacks_offset: bool,
+    /// Whether its topic was created again, so that what was read says nothing about its records.
+    is_rewound: bool,
 }
 
 impl Partition {
     /// All records before this offset are finished.
     fn finished(&self) -> Option<i64> {
+        if self.is_rewound {
+            return Some(0);
+        }
         self.unfinished.first_key_value().map(|((offset, _), _)| *offset).or(self.read_to)
+    }
+
+    fn epoch_at(&self, offset: i64) -> Option<i32> {
+        *self.epochs.range(..=offset).next_back().filter(|_| !self.is_rewound)?.1
+    }
+
+    fn note_epoch(&mut self, position: &Position) {
+        if self.epoch_at(position.next) != position.epoch {
+            self.epochs.insert(position.next, position.epoch);
+        }
     }
 }
 
@@ -87,6 +110,42 @@ impl Progress {
     /// Notes the first uncommitted records, whether they have been read or not.
     pub(crate) fn set_pending(&mut self, pending: Vec<PendingRecord>) {
         self.pending = pending;
+    }
+
+    /// Notes the offset and the epoch of a record that has arrived. If it is the first, and from another
+    /// epoch than the committed offset, the partition may have lost its end in between. This then
+    /// returns the committed position, which must be verified before the record is taken.
+    pub(crate) fn fetched(&mut self, record: Position) -> Option<Position> {
+        let own = self.own(Arc::clone(&record.topic), record.partition);
+        let start = own.unverified_start.take();
+        let start = start.filter(|start| start.epoch.is_some() && start.epoch != record.epoch);
+        if start.is_none() {
+            own.note_epoch(&record);
+        }
+        start
+    }
+
+    /// The partitions in which the group has no offset, and has read nothing.
+    pub(crate) fn without_offset(&self) -> Vec<TopicPartition> {
+        let lacking =
+            self.partitions.iter().filter(|(_, own)| own.lacks_offset && own.read_to.is_none());
+        lacking.map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Gives such a partition its beginning to commit. Without an offset, nothing would show that its
+    /// first records have expired while the consumer was stopped.
+    pub(crate) fn begin_at(&mut self, beginning: Position) {
+        let own = self.partitions.get_mut(&(beginning.topic, beginning.partition));
+        if let Some(own) = own.filter(|own| own.lacks_offset) {
+            own.read_to.get_or_insert(beginning.next);
+        }
+    }
+
+    /// From now on, the partitions of this topic commit the offset 0.
+    pub(crate) fn rewind(&mut self, topic: &str) {
+        for (_, own) in self.partitions.iter_mut().filter(|((name, _), _)| **name == *topic) {
+            (own.is_rewound, own.committed) = (true, None);
+        }
     }
 
     /// Notes a record that was read.
@@ -136,8 +195,10 @@ impl Progress {
     /// Notes that every record before this position has been [taken](Self::take). If the commit
     /// stayed before a transaction's marker, deleting that marker would look like a loss.
     pub(crate) fn reach(&mut self, position: Position) {
-        if let Some(own) = self.partitions.get_mut(&(position.topic, position.partition)) {
-            own.read_to = own.read_to.max(Some(position.next));
+        let own = self.partitions.get_mut(&(Arc::clone(&position.topic), position.partition));
+        if let Some(own) = own.filter(|own| own.read_to < Some(position.next)) {
+            own.read_to = Some(position.next);
+            own.note_epoch(&position);
         }
     }
 
@@ -157,7 +218,12 @@ impl Progress {
         let moved = self.partitions.iter_mut().filter_map(|((topic, partition), own)| {
             let next = own.finished().filter(|next| own.committed != Some(*next))?;
             own.committed = Some(next);
-            Some(Position { topic: Arc::clone(topic), partition: *partition, next })
+            Some(Position {
+                topic: Arc::clone(topic),
+                partition: *partition,
+                next,
+                epoch: own.epoch_at(next),
+            })
         });
         moved.collect()
     }
@@ -209,12 +275,43 @@ mod tests {
     fn the_commit_passes_the_markers_of_transactions_but_no_unfinished_record() {
         let mut progress = Progress::default();
         let ticket = progress.take("t", 0, 5, None);
-        progress.reach(Position { topic: "t".into(), partition: 0, next: 7 });
+        progress.reach(Position { topic: "t".into(), partition: 0, next: 7, epoch: None });
         assert_eq!(committed(&mut progress), [(0, 5)]);
         progress.finish(&ticket);
         assert_eq!(committed(&mut progress), [(0, 7)]);
         progress.commit_again();
         assert_eq!(committed(&mut progress), [(0, 7)]);
+    }
+
+    fn at(next: i64, epoch: i32) -> Position {
+        Position { topic: "t".into(), partition: 0, next, epoch: Some(epoch) }
+    }
+
+    #[test]
+    fn an_offset_is_committed_with_the_epoch_that_has_reached_it() {
+        let mut progress = Progress::default();
+        let tickets = [at(5, 1), at(9, 2)].map(|record| {
+            assert_eq!(progress.fetched(record.clone()), None);
+            progress.take("t", 0, record.next, None)
+        });
+        assert_eq!(progress.take_finished(), [at(5, 1)]);
+        progress.finish(&tickets[0]);
+        assert_eq!(progress.take_finished(), [at(9, 2)]);
+        progress.finish(&tickets[1]);
+        progress.reach(at(11, 3));
+        assert_eq!(progress.take_finished(), [at(11, 3)]);
+        progress.rewind("t");
+        assert_eq!(progress.take_finished(), [Position { epoch: None, ..at(0, 0) }]);
+    }
+
+    #[test]
+    fn a_start_is_verified_once_if_the_epoch_has_changed() {
+        for (epoch, expected) in [(1, None), (2, Some(at(5, 1)))] {
+            let mut progress = Progress::default();
+            progress.own("t", 0).unverified_start = Some(at(5, 1));
+            assert_eq!(progress.fetched(at(5, epoch)), expected);
+            assert_eq!(progress.fetched(at(5, epoch)), None);
+        }
     }
 
     #[test]

@@ -60,7 +60,7 @@ impl BrokerCheck {
     ) -> anyhow::Result<Option<(usize, Settings)>> {
         let missing = format!("the {kind} {name} does not exist");
         match (self.inspector.topic(name)?, self.broker.get("auto.create.topics.enable")) {
-            (Topic::Found { partitions, rights }, _) if rights.may_write => {
+            (Topic::Found { partitions, rights, .. }, _) if rights.may_write => {
                 return Ok(Some((partitions, self.inspector.topic_settings(name))));
             }
             (Topic::Found { .. } | Topic::Hidden, _) => {

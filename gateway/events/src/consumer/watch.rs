@@ -1,6 +1,7 @@
-//! Background checks of a consumer: whether its broker responds, records that it never receives, and
-//! a deduplication window that is too short for its topics.
+//! Background checks of a consumer: whether its broker responds, topics that were created again,
+//! records that it never receives, and a deduplication window that is too short for its topics.
 
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -11,15 +12,18 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::deliver::Delivery;
-use crate::kafka::{Inspector, Record, Scanner};
+use crate::kafka::{Inspector, Record, Scanner, Topic};
 use crate::metrics::{JobMetrics, Peer};
 use crate::progress::{PendingRecord, Progress};
 use crate::retention::DedupWindow;
-use crate::settings::Consumer;
+use crate::reused_offsets::ADVICE;
+use crate::settings::{Consumer, EventId, Subscription};
 
 /// One record of each partition is enough.
 const PREFETCH_BYTES: usize = 256 << 10;
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// How soon new partitions are noticed, and checked.
+const ASSIGNMENT_INTERVAL: Duration = Duration::from_millis(200);
 /// A consumer that has not joined its group after this time is cut off.
 const JOIN_TIME_MAX: Duration = Duration::from_secs(120);
 /// How often a warning is repeated while it applies.
@@ -27,6 +31,8 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(3_600);
 
 /// Asks the broker regularly, because a consumer that is cut off looks like an idle one. The thread is
 /// not joined, because a request takes long without a broker.
+///
+/// It fires `stop` when the consumer must join its group again.
 pub(super) fn watch_broker(
     consumer: Arc<Consumer>,
     progress: Arc<Mutex<Progress>>,
@@ -35,17 +41,31 @@ pub(super) fn watch_broker(
 ) -> anyhow::Result<()> {
     let scanner = Scanner::new(&consumer, PREFETCH_BYTES)?;
     let (contact, started) = (job.contact(Peer::broker), Instant::now());
-    let watch = BrokerWatch { consumer, scanner, progress };
+    let mut watch = BrokerWatch {
+        consumer,
+        scanner,
+        progress,
+        job,
+        stop: stop.clone(),
+        topic_ids: HashMap::new(),
+    };
     thread::spawn(move || {
         while !stop.is_cancelled() {
-            match watch.look() {
+            let owned = watch.progress.lock().owned();
+            match watch.look(&owned) {
                 Err(error) => contact.failed(&format!("{error:#}")),
                 Ok(()) if !watch.progress.lock().is_member && started.elapsed() > JOIN_TIME_MAX => {
                     contact.failed("it has not joined its group");
                 }
                 Ok(()) => contact.reached(),
             }
-            thread::sleep(CHECK_INTERVAL);
+            let due = Instant::now() + CHECK_INTERVAL;
+            while Instant::now() < due
+                && !stop.is_cancelled()
+                && watch.progress.lock().owned() == owned
+            {
+                thread::sleep(ASSIGNMENT_INTERVAL);
+            }
         }
     });
     Ok(())
@@ -55,22 +75,60 @@ struct BrokerWatch {
     consumer: Arc<Consumer>,
     scanner: Scanner,
     progress: Arc<Mutex<Progress>>,
+    job: JobMetrics,
+    stop: CancellationToken,
+    topic_ids: HashMap<String, [i64; 2]>,
 }
 
 impl BrokerWatch {
-    /// Asks for uncommitted records, so that their age is known even if they are never fetched.
-    fn look(&self) -> anyhow::Result<()> {
-        let owned = self.progress.lock().owned();
-        if owned.is_empty() {
-            self.scanner.ping(&self.consumer.topics)?;
+    fn look(&mut self, owned: &[(Arc<str>, i32)]) -> anyhow::Result<()> {
+        self.compare_topic_ids(owned)?;
+        let lacking = self.progress.lock().without_offset();
+        if !lacking.is_empty() {
+            for beginning in self.scanner.beginnings(&lacking)? {
+                self.progress.lock().begin_at(beginning);
+            }
         }
+        self.find_pending(owned)
+    }
+
+    /// The client keeps its offset in a topic that was created again, and would skip the records before it.
+    fn compare_topic_ids(&mut self, owned: &[(Arc<str>, i32)]) -> anyhow::Result<()> {
+        let named = self.consumer.topics.iter().filter(|own| matches!(own, Subscription::Topic(_)));
+        let topics = named.map(Subscription::as_str).chain(owned.iter().map(|(topic, _)| &**topic));
+        let topics = BTreeSet::from_iter(topics);
+        if topics.is_empty() {
+            return self.scanner.ping();
+        }
+        for topic in topics {
+            let Topic::Found { id, .. } = self.scanner.topic(topic)? else { continue };
+            if id != [0, 0]
+                && self.topic_ids.insert(topic.to_owned(), id).is_some_and(|earlier| earlier != id)
+            {
+                let consumer = &self.consumer.name;
+                tracing::error!(
+                    consumer,
+                    topic,
+                    "the topic was deleted and created again. Unread records of the old one are lost. The new \
+                     one is read from its beginning"
+                );
+                if self.consumer.identity.source == EventId::Offset {
+                    tracing::error!(consumer, topic, "{ADVICE}");
+                }
+                self.job.count_loss();
+                self.progress.lock().rewind(topic);
+                self.stop.cancel();
+            }
+        }
+        Ok(())
+    }
+
+    /// Asks for uncommitted records, so that their age is known even if they are never fetched.
+    fn find_pending(&self, owned: &[(Arc<str>, i32)]) -> anyhow::Result<()> {
         let mut pending = Vec::new();
-        self.scanner.pending(
-            &owned,
-            |Record { topic, partition, offset, timestamp, .. }| {
-                pending.push(PendingRecord { topic, partition, offset, timestamp });
-            },
-        )?;
+        self.scanner.pending(owned, |Record { topic, partition, offset, timestamp, .. }| {
+            pending.push(PendingRecord { topic, partition, offset, timestamp });
+        })?;
         self.progress.lock().set_pending(pending);
         Ok(())
     }

@@ -155,6 +155,10 @@ impl Workers {
                 Step::Wait(REREAD_DELAY)
             }
             Err(ReadError::Fatal(reason)) => Step::Stop { is_done: false, reason },
+            Err(ReadError::Lost(reason)) => {
+                self.job.count_loss();
+                Step::Stop { is_done: false, reason }
+            }
         };
         self.end((ordering_key, Entry::Gap(gap)), step);
     }

@@ -46,7 +46,9 @@ absent!(Writer { fn new(&Kafka); fn for_copies(&Kafka); } {
 });
 
 absent!(Scanner { fn new(&Consumer, usize); } {
-    pub(crate) fn ping(&self, _: &[Subscription]) -> anyhow::Result<()> { match self.0 {} }
+    pub(crate) fn ping(&self) -> anyhow::Result<()> { match self.0 {} }
+    pub(crate) fn topic(&self, _: &str) -> anyhow::Result<Topic> { match self.0 {} }
+    pub(crate) fn beginnings(&self, _: &[(Arc<str>, i32)]) -> anyhow::Result<Vec<Position>> { match self.0 {} }
     pub(crate) fn pending(
         &self, _: &[(Arc<str>, i32)], _: impl FnMut(Record),
     ) -> anyhow::Result<()> { match self.0 {} }

@@ -95,7 +95,12 @@ pub(super) fn topic(client: &Client<Context>, name: &str) -> anyhow::Result<Topi
         let partitions = items(|count| c::rd_kafka_TopicDescription_partitions(topic, count)).len();
         let rights =
             rights(|count| c::rd_kafka_TopicDescription_authorized_operations(topic, count));
-        Ok(Topic::Found { partitions, rights })
+        let id = c::rd_kafka_TopicDescription_topic_id(topic);
+        let id = [
+            c::rd_kafka_Uuid_most_significant_bits(id),
+            c::rd_kafka_Uuid_least_significant_bits(id),
+        ];
+        Ok(Topic::Found { id, partitions, rights })
     }
 }
 

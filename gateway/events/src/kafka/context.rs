@@ -88,14 +88,16 @@ impl Context {
         }
         let reason = self.explain(error);
         match error.rdkafka_error_code() {
-            Some(RDKafkaErrorCode::AutoOffsetReset | RDKafkaErrorCode::OffsetOutOfRange) => {
-                ReadError::Fatal(format!(
-                    "the topic no longer has the records after the last committed offset ({reason}). They are \
-                     lost to this group. Set the group's offset, for example with kafka-consumer-groups.sh, \
-                     and start again. If the topic was deleted and created again, set it to the beginning; \
-                     with `event_id = \"offset\"`, also give `consumer` a new value"
-                ))
-            }
+            Some(
+                RDKafkaErrorCode::AutoOffsetReset
+                | RDKafkaErrorCode::OffsetOutOfRange
+                | RDKafkaErrorCode::LogTruncation,
+            ) => ReadError::Lost(format!(
+                "the topic no longer has the records at the group's offset ({reason}). They have expired, or a \
+                 broker has lost the end of a partition, or the topic was created again. Set the group's offset \
+                 to the oldest record, or to a time before the loss, for example with kafka-consumer-groups.sh. \
+                 If new records have taken old offsets and `event_id = \"offset\"`, also give `consumer` a new value"
+            )),
             // The client either reads nothing after such a batch, or skips it.
             Some(
                 RDKafkaErrorCode::NotImplemented | RDKafkaErrorCode::UnsupportedCompressionType,

@@ -19,7 +19,8 @@ use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use rdkafka::types::RDKafkaRespErr;
 
 use super::context::Context;
-use crate::progress::{Position, Progress};
+use super::epoch::{list, positions};
+use crate::progress::Progress;
 
 /// The timeout for fetching committed offsets. The request is then retried.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -28,7 +29,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Keeps [`Progress`] in step with the assigned partitions.
 pub(super) struct Member {
     pub(super) client: Context,
-    progress: Arc<Mutex<Progress>>,
+    pub(super) progress: Arc<Mutex<Progress>>,
     /// The consumer that has this context.
     consumer: OnceLock<Weak<StreamConsumer<Member>>>,
     pending: Mutex<PendingAssignment>,
@@ -158,7 +159,12 @@ impl Member {
         progress.is_member = true;
         self.client.has_worked();
         for partition in partitions.elements() {
-            progress.own(partition.topic(), partition.partition());
+            let own = progress.own(partition.topic(), partition.partition());
+            own.lacks_offset = partition.offset() == Offset::Beginning;
+        }
+        for start in positions(partitions) {
+            let own = progress.own(Arc::clone(&start.topic), start.partition);
+            own.unverified_start = Some(start);
         }
         drop(progress);
         let assigned = match consumer.rebalance_protocol() {
@@ -212,15 +218,4 @@ pub(super) fn start_offsets<C: ConsumerContext>(
         }
     }
     Ok(positions)
-}
-
-/// Converts positions for `rdkafka`.
-pub(super) fn list(positions: &[Position]) -> TopicPartitionList {
-    let mut list = TopicPartitionList::new();
-    for position in positions {
-        let next = Offset::Offset(position.next);
-        // Only a negative offset could fail.
-        let _ = list.add_partition_offset(&position.topic, position.partition, next);
-    }
-    list
 }

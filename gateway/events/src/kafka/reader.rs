@@ -1,20 +1,24 @@
 //! The Kafka consumer of a group.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Context as _;
 use parking_lot::Mutex;
 use rdkafka::consumer::{CommitMode, Consumer as _, StreamConsumer};
 use rdkafka::message::Message as _;
-use rdkafka::topic_partition_list::Offset;
 
 use super::config;
 use super::context::Context;
-use super::member::{Member, list};
+use super::epoch::{self, list};
+use super::member::Member;
 use super::message::record;
 use super::types::{ReadError, Record};
 use crate::progress::{Position, Progress};
 use crate::settings::{Consumer, Subscription};
+
+/// The client handles a seek without asking the broker, so this is never reached.
+const SEEK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Reads topics as a member of a group.
 pub(crate) struct Reader {
@@ -41,9 +45,29 @@ impl Reader {
 
     /// The next record. Cancel-safe.
     pub(crate) async fn next(&self) -> Result<Record, ReadError> {
-        let message = self.consumer.recv().await;
-        let message = message.map_err(|error| self.consumer.context().client.read_error(&error))?;
-        Ok(record(self.name(message.topic()), &message))
+        let member = self.consumer.context();
+        loop {
+            let message = self.consumer.recv().await;
+            let message = message.map_err(|error| member.client.read_error(&error))?;
+            let (topic, partition) = (self.name(message.topic()), message.partition());
+            let (next, epoch) = (message.offset(), epoch::of_message(&message));
+            let place = Position { topic: Arc::clone(&topic), partition, next, epoch };
+            let start = member.progress.lock().fetched(place);
+            match start {
+                Some(start) => self.verify(start)?,
+                None => return Ok(record(topic, &message)),
+            }
+        }
+    }
+
+    /// Reads a partition from this position again. Unlike an assignment, a seek always makes the client
+    /// ask the broker whether the position still exists. If not, [`Reader::next`] reports a loss.
+    fn verify(&self, start: Position) -> Result<(), ReadError> {
+        let sought = self.consumer.seek_partitions(list(&[start]), SEEK_TIMEOUT);
+        let sought = sought.and_then(|all| all.elements().iter().try_for_each(|one| one.error()));
+        sought.map_err(|error| {
+            ReadError::Fatal(format!("the group's offset cannot be verified: {error}"))
+        })
     }
 
     /// A topic that matched a pattern is not in the list, so its name is allocated.
@@ -55,13 +79,7 @@ impl Reader {
     /// How far [`Reader::next`] has come in each partition. That can be beyond the last record:
     /// the markers of transactions, and aborted records, take offsets too.
     pub(crate) fn positions(&self) -> Vec<Position> {
-        let positions =
-            self.consumer.position().map(|list| list.to_topic_map()).unwrap_or_default();
-        let known = positions.into_iter().filter_map(|((topic, partition), offset)| {
-            let Offset::Offset(next) = offset else { return None };
-            Some(Position { topic: self.name(&topic), partition, next })
-        });
-        known.collect()
+        self.consumer.position().map(|list| epoch::positions(&list)).unwrap_or_default()
     }
 
     /// Commits offsets. If that fails, records are delivered again, which is harmless.

@@ -14,12 +14,13 @@ use rdkafka::error::KafkaError;
 use rdkafka::message::Message as _;
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
-use super::config;
 use super::context::Context;
 use super::member::start_offsets;
 use super::message::record;
-use super::types::{ReadError, Record};
-use crate::settings::{Consumer, Subscription};
+use super::types::{ReadError, Record, Topic};
+use super::{admin, config, epoch};
+use crate::progress::Position;
+use crate::settings::Consumer;
 
 /// How long the broker may be silent.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -43,13 +44,30 @@ impl Scanner {
     }
 
     /// Fails if no broker responds.
-    pub(crate) fn ping(&self, topics: &[Subscription]) -> anyhow::Result<()> {
+    pub(crate) fn ping(&self) -> anyhow::Result<()> {
         self.serve();
-        // The metadata of one topic is smaller than that of all.
-        let named = topics.iter().find(|topic| matches!(topic, Subscription::Topic(_)));
-        let metadata =
-            self.consumer.fetch_metadata(named.map(Subscription::as_str), REQUEST_TIMEOUT);
+        let metadata = self.consumer.fetch_metadata(None, REQUEST_TIMEOUT);
         Ok(metadata.map(drop).map_err(|error| self.error(&error))?)
+    }
+
+    pub(crate) fn topic(&self, name: &str) -> anyhow::Result<Topic> {
+        self.serve();
+        admin::topic(self.consumer.client(), name)
+            .map_err(|error| anyhow::anyhow!(self.consumer.context().explain(error)))
+    }
+
+    /// The offset of the oldest record of each partition, or of its first one if it is empty.
+    pub(crate) fn beginnings(
+        &self,
+        partitions: &[(Arc<str>, i32)],
+    ) -> anyhow::Result<Vec<Position>> {
+        let mut list = TopicPartitionList::new();
+        for (topic, partition) in partitions {
+            list.add_partition_offset(topic, *partition, Offset::Beginning)?;
+        }
+        let found = epoch::positions(&self.consumer.offsets_for_times(list, REQUEST_TIMEOUT)?);
+        // No record of that epoch has been read, so there is nothing to verify later.
+        Ok(found.into_iter().map(|position| Position { epoch: None, ..position }).collect())
     }
 
     /// Lets the client get its token, and report its errors.
@@ -128,7 +146,7 @@ impl Scanner {
                 Some(Err(KafkaError::PartitionEOF(partition))) => partition,
                 Some(Err(error)) => match self.error(&error) {
                     ReadError::Transient(_) => continue,
-                    fatal @ ReadError::Fatal(_) => break Err(fatal),
+                    fatal @ (ReadError::Fatal(_) | ReadError::Lost(_)) => break Err(fatal),
                 },
                 Some(Ok(_)) | None => continue,
             };

@@ -62,6 +62,8 @@ pub(crate) enum Topic {
     /// The user may not even learn whether it exists.
     Hidden,
     Found {
+        /// It changes when the topic is created again. Zero if the broker has no topic ids.
+        id: [i64; 2],
         partitions: usize,
         rights: Rights,
     },
@@ -134,11 +136,13 @@ pub(crate) enum ReadError {
     Transient(String),
     /// An operator must act.
     Fatal(String),
+    /// The topic no longer has the group's next record. An operator must choose where to continue.
+    Lost(String),
 }
 
 impl fmt::Display for ReadError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Self::Transient(reason) | Self::Fatal(reason)) = self;
+        let (Self::Transient(reason) | Self::Fatal(reason) | Self::Lost(reason)) = self;
         f.write_str(reason)
     }
 }

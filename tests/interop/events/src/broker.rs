@@ -284,6 +284,21 @@ impl Broker {
         self.ask("DeleteRecordsCommand", &["--offset-json-file", &file.display().to_string()]);
     }
 
+    /// The file with the records of a topic's first partition, and its present length.
+    pub fn segment(&self, topic: &str) -> (PathBuf, u64) {
+        let file = self.directory.path().join(format!("data/{topic}-0/{:020}.log", 0));
+        let length = fs::metadata(&file).expect("the partition has a segment").len();
+        (file, length)
+    }
+
+    /// Kills it, cuts a [segment](Broker::segment) back to an earlier length, and starts it again.
+    pub async fn cut_power(&mut self, (file, length): (PathBuf, u64)) {
+        self.kill();
+        let file = File::options().write(true).open(file).expect("the segment is there");
+        file.set_len(length).expect("a file can be cut");
+        self.restart().await;
+    }
+
     /// SIGKILL.
     pub fn kill(&mut self) {
         self.child.kill();

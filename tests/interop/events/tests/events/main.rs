@@ -13,6 +13,7 @@ mod doubt;
 mod group;
 mod health;
 mod inbox;
+mod losses;
 mod not_its_fault;
 mod offsets;
 mod outbox;

@@ -1,0 +1,69 @@
+//! Leader epochs, which `rdkafka` 0.40 does not expose.
+//!
+//! A partition's epoch rises with each new leader. If a broker loses the end of a partition, new records
+//! take the offsets of the lost ones, but in a later epoch. So an offset that is committed with its
+//! epoch lets the broker say whether the group would skip records (KIP-320).
+#![expect(unsafe_code, reason = "rdkafka has no safe way to read or set leader epochs")]
+
+use rdkafka::bindings as c;
+use rdkafka::message::BorrowedMessage;
+use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
+
+use crate::progress::Position;
+
+fn known(epoch: i32) -> Option<i32> {
+    (epoch >= 0).then_some(epoch)
+}
+
+pub(super) fn of_message(message: &BorrowedMessage<'_>) -> Option<i32> {
+    // SAFETY: the message lives while it is borrowed.
+    known(unsafe { c::rd_kafka_message_leader_epoch(message.ptr()) })
+}
+
+/// The elements of a list that have an offset.
+pub(super) fn positions(list: &TopicPartitionList) -> Vec<Position> {
+    let elements = list.elements().into_iter().enumerate();
+    let positions = elements.filter_map(|(index, one)| {
+        let Offset::Offset(next) = one.offset() else { return None };
+        // SAFETY: the list is borrowed, and the index is that of one of its elements.
+        let epoch =
+            unsafe { c::rd_kafka_topic_partition_get_leader_epoch((*list.ptr()).elems.add(index)) };
+        Some(Position {
+            topic: one.topic().into(),
+            partition: one.partition(),
+            next,
+            epoch: known(epoch),
+        })
+    });
+    positions.collect()
+}
+
+/// Converts positions for `rdkafka`.
+pub(super) fn list(positions: &[Position]) -> TopicPartitionList {
+    let mut list = TopicPartitionList::new();
+    for (index, position) in positions.iter().enumerate() {
+        // Only a negative offset could fail.
+        let _ = list
+            .add_partition(&position.topic, position.partition)
+            .set_offset(Offset::Offset(position.next));
+        if let Some(epoch) = position.epoch {
+            // SAFETY: the list has no other user, and has got one element for each position so far.
+            unsafe {
+                c::rd_kafka_topic_partition_set_leader_epoch((*list.ptr()).elems.add(index), epoch)
+            }
+        }
+    }
+    list
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_keeps_the_epoch_of_each_position() {
+        let position = |partition, epoch| Position { topic: "t".into(), partition, next: 7, epoch };
+        let expected = [position(0, Some(3)), position(1, None), position(2, Some(0))];
+        assert_eq!(positions(&list(&expected)), expected);
+    }
+}
