@@ -223,7 +223,7 @@ upgrade-stores: setup-upgrades build
 events: setup-events build-events
 	@$(BUILT)/events $(or $(ORDERS),2000) $(or $(KILLS),40) $(SETUP)
 
-# The same with one deliberate mistake each; last line: `mistakes caught: 3 of 3`.
+# The same with one deliberate mistake each; last line: `mistakes caught: 5 of 5`.
 events-mistakes: setup-events build-events
 	@$(BUILT)/events mistakes
 

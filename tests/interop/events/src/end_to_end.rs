@@ -1,27 +1,37 @@
 //! The end-to-end test, in which every process is killed repeatedly. Events go from a shop's outbox
 //! through two relays to Kafka, then through two consumers and two gateways to a payments service.
+//! A second group of consumers saves each event in an outbox, whose relays make a second charge.
 //!
 //! Then the charges are counted. A run with a deliberate mistake must fail, which proves that the test can
 //! detect one.
 
 mod outcome;
 mod servers;
+mod slow_faults;
 
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use oncegate_test_support::gateway::Launch;
-use oncegate_test_support::{Gateway, Store};
+use oncegate_test_support::{Gateway, Policy, Store};
+use tempfile::NamedTempFile;
 use tokio::net::TcpSocket;
 
 pub use self::outcome::Outcome;
-use self::outcome::{CUSTOMERS, judge};
+use self::outcome::{CUSTOMERS, Way, judge};
 use self::servers::Servers;
 pub use self::servers::Setup;
+use self::slow_faults::SlowFault;
+use crate::Ingress;
 use crate::process::EventsProcess;
 use crate::shop::{CHARGES, Shop, charge_for_other_client};
 
 /// One event in so many is produced twice.
 const TWICE_ONE_IN: usize = 20;
+/// There is one slow fault for so many kills.
+const KILLS_PER_SLOW_FAULT: usize = 5;
+/// The numbers of the processes with consumers.
+const CONSUMERS: Range<usize> = 2..4;
 /// How long a correct run may make no progress before it fails.
 const TIMEOUT: Duration = Duration::from_secs(400);
 /// The same for a run with a mistake, which is expected to lose events.
@@ -36,11 +46,29 @@ pub enum Mistake {
     MarkedTooEarly,
     /// Each event counts as an aggregate of its own.
     NoAggregates,
+    /// The rows that a consumer saves get random ids, and are then lost in a restore.
+    RandomRowIds,
+    /// Another consumer deletes the processed ids, and the events come again.
+    ForeignIdsDeleted,
 }
 
 impl Mistake {
     /// All of them.
-    pub const ALL: [Self; 3] = [Self::NoAggregates, Self::KeysFromOffsets, Self::MarkedTooEarly];
+    pub const ALL: [Self; 5] = [
+        Self::NoAggregates,
+        Self::KeysFromOffsets,
+        Self::MarkedTooEarly,
+        Self::RandomRowIds,
+        Self::ForeignIdsDeleted,
+    ];
+
+    /// Where it must show.
+    fn way(self) -> Way {
+        match self {
+            Self::KeysFromOffsets | Self::MarkedTooEarly | Self::NoAggregates => Way::Direct,
+            Self::RandomRowIds | Self::ForeignIdsDeleted => Way::Saved,
+        }
+    }
 }
 
 /// All processes of a run.
@@ -51,6 +79,10 @@ struct Processes {
     gateways: Vec<Option<Gateway>>,
     /// Where the gateways listen, also after a restart.
     ports: Vec<TcpSocket>,
+    /// One in front of each gateway.
+    ingresses: Vec<Ingress>,
+    /// The gateways' policy, for `gateway.policy`.
+    policy_file: NamedTempFile,
     /// Two relays, then two consumers.
     carriers: Vec<Option<EventsProcess>>,
     mistake: Option<Mistake>,
@@ -76,6 +108,11 @@ pub async fn run_orders_on(
 ) -> Outcome {
     let mut cast = Processes::start(setup, mistake).await;
     let mut chance = SeededRng(seed | 1);
+    let mut slow_faults =
+        SlowFault::ALL.into_iter().cycle().skip(chance.below(SlowFault::ALL.len()));
+    // These mistakes need no kill to show.
+    let kills = if mistake.is_some_and(|mistake| mistake.way() == Way::Saved) { 0 } else { kills };
+    cast.back_up().await;
     let mut killed = 0;
     let mut placed = 0;
     while placed < orders || killed < kills {
@@ -89,10 +126,17 @@ pub async fn run_orders_on(
         if setup == Setup::Cluster && placed < orders && due == orders {
             cast.until_deleting(placed).await;
         }
-        cast.place(placed, due).await;
+        if (killed + 1) % KILLS_PER_SLOW_FAULT == 0
+            && let Some(fault) = slow_faults.next()
+        {
+            println!("slow fault: {fault:?}");
+            cast.place_during(fault, placed..due, &mut chance).await;
+        } else {
+            cast.place(placed, due).await;
+        }
         placed = due;
         if killed < kills {
-            cast.some_charges(placed).await;
+            cast.some_charges(2 * placed).await;
             cast.repeat_some().await;
             cast.kill_one(&mut chance).await;
             killed += 1;
@@ -102,7 +146,24 @@ pub async fn run_orders_on(
         charge_for_other_client(gateway).await;
     }
     cast.until_charged(orders).await;
-    let outcome = Outcome { kills: killed, ..judge(&cast.shop, orders) };
+    if mistake == Some(Mistake::RandomRowIds) {
+        cast.restore().await;
+        cast.until_charged(orders).await;
+    } else if mistake == Some(Mistake::ForeignIdsDeleted) {
+        cast.sql(DELETE_FOREIGN_IDS).await;
+        cast.until_charged(orders).await;
+    }
+    let direct = judge(&cast.shop, orders, mistake.map_or(Way::Direct, Mistake::way));
+    let worse = if direct.is_sound() && mistake.is_none() {
+        judge(&cast.shop, orders, Way::Saved)
+    } else {
+        direct
+    };
+    let parked = cast
+        .count(&format!("{ALL_ROWS} WHERE status = 'PARKED'"))
+        .await
+        .expect("the tables can be read");
+    let outcome = Outcome { kills: killed, parked: parked as usize, ..worse };
     if !outcome.is_sound() && mistake.is_none() {
         cast.tell();
     }
@@ -112,10 +173,6 @@ pub async fn run_orders_on(
 impl Processes {
     async fn start(setup: Setup, mistake: Option<Mistake>) -> Self {
         let servers = Servers::start(setup).await;
-        if mistake == Some(Mistake::MarkedTooEarly) {
-            let client = servers.connect().await;
-            client.batch_execute(MARK_TOO_EARLY).await.expect("a trigger can be made");
-        }
         let ports = (0..2).map(|_| port()).collect();
         let mut cast = Self {
             shop: Shop::open().await,
@@ -123,10 +180,21 @@ impl Processes {
             servers,
             gateways: vec![None, None],
             ports,
+            ingresses: Vec::new(),
+            policy_file: NamedTempFile::with_suffix(".toml").expect("a temporary file can be made"),
             carriers: (0..4).map(|_| None).collect(),
             mistake,
         };
+        if mistake == Some(Mistake::MarkedTooEarly) {
+            cast.sql(MARK_TOO_EARLY).await;
+        } else if mistake == Some(Mistake::RandomRowIds) {
+            cast.sql(RANDOM_ROW_IDS).await;
+        }
+        std::fs::write(&cast.policy_file, cast.policy().to_string())
+            .expect("a file can be written");
         for number in 0..cast.gateways.len() {
+            let address = cast.gateway_address(number).parse().expect("an address");
+            cast.ingresses.push(Ingress::start(address).await);
             cast.start_gateway(number).await;
         }
         for number in 0..cast.carriers.len() {
@@ -139,10 +207,17 @@ impl Processes {
         self.ports[number].local_addr().expect("a bound socket has an address").to_string()
     }
 
+    fn policy(&self) -> Policy {
+        // Processed ids matter when they outlast the gateway's keys.
+        let is_short = self.mistake == Some(Mistake::ForeignIdsDeleted);
+        let route = if is_short { Shop::route().set("retention", "\"3s\"") } else { Shop::route() };
+        Policy::with(&self.shop.payments).route(route)
+    }
+
     async fn start_gateway(&mut self, number: usize) {
         let address = self.gateway_address(number);
         let listener = format!("[listener]\naddress = {address:?}\n");
-        let policy = self.shop.policy().section(&listener);
+        let policy = self.policy().section(&listener);
         self.gateways[number] = Some(Launch::new(&self.store, policy).start().await);
     }
 
@@ -170,9 +245,14 @@ impl Processes {
         let is_wrong = self.mistake == Some(Mistake::KeysFromOffsets);
         let id = if is_wrong { "event_id = \"offset\"\n" } else { "" };
         format!(
-            "[gateway]\nurl = \"http://{}\"\n{}session_timeout = \"6s\"\n\
+            "[database]\nurl = {:?}\ntimeout = \"3s\"\n[gateway]\nurl = {:?}\npolicy = {:?}\n{}session_timeout = \"6s\"\n\
+             [consumer.saving]\ntopics = [\"orders\"]\noutbox = \"saved_event\"\n\
+             [relay.saved]\ntable = \"saved_event\"\npath = \"{CHARGES}?saved\"\npoll = \"50ms\"\n\
+             deadline = \"5s\"\nreturn_after = \"6s\"\n\
              [consumer.billing]\ntopics = [\"orders\"]\npath = {CHARGES:?}\ndeadline = \"10s\"\n{id}",
-            self.gateway_address(gateway),
+            self.servers.url(),
+            self.ingresses[gateway].url(),
+            self.policy_file.path(),
             self.servers.kafka_section()
         )
     }
@@ -210,11 +290,11 @@ impl Processes {
     }
 
     /// Waits until something has been charged since the last kill, so that each hits work under way.
-    async fn some_charges(&self, placed: usize) {
+    async fn some_charges(&self, expected: usize) {
         let before = self.shop.charged();
         let begun = Instant::now();
         while self.shop.charged() <= before
-            && self.shop.charged() < placed
+            && self.shop.charged() < expected
             && begun.elapsed() < Duration::from_secs(10)
         {
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -232,6 +312,8 @@ impl Processes {
             number @ 4..6 => {
                 self.gateways[number - 4].take().expect("it runs").kill();
                 self.start_gateway(number - 4).await;
+                // Otherwise unknown outcomes wait for the end of the run, while the jobs' pauses grow.
+                charge_for_other_client(self.gateways[number - 4].as_ref().expect("it runs")).await;
             }
             number => self.servers.kill(number - 6).await,
         }
@@ -261,10 +343,12 @@ impl Processes {
             if charged > last {
                 (last, since) = (charged, Instant::now());
             }
-            let are_published = self.unpublished().await == Some(0);
+            let unfinished = format!("{ALL_ROWS} WHERE status <> 'PUBLISHED'");
+            let are_published = self.count("processed_event").await >= Some(orders as i64)
+                && self.count(&unfinished).await == Some(0);
             // A last repeat may still be on its way when every order has its charge.
             let is_quiet = since.elapsed() > Duration::from_secs(5);
-            if (charged >= orders && are_published && is_quiet) || since.elapsed() > patience {
+            if (charged >= 2 * orders && are_published && is_quiet) || since.elapsed() > patience {
                 return;
             }
             tokio::time::sleep(Duration::from_millis(200)).await;
@@ -276,7 +360,17 @@ impl Processes {
     }
 
     async fn rows(&self, condition: &str) -> Option<i64> {
-        let count = format!("SELECT count(*) FROM outbox_event WHERE {condition}");
+        self.count(&format!("outbox_event WHERE {condition}")).await
+    }
+
+    async fn sql(&self, sql: &str) {
+        let done = self.servers.connect().await.batch_execute(sql).await;
+        done.unwrap_or_else(|error| panic!("{sql}: {error:?}"));
+    }
+
+    /// Counts rows, such as `outbox_event WHERE …`.
+    async fn count(&self, rows: &str) -> Option<i64> {
+        let count = format!("SELECT count(*) FROM {rows}");
         self.servers.connect().await.query_one(&count, &[]).await.ok().map(|row| row.get(0))
     }
 
@@ -287,6 +381,22 @@ impl Processes {
         }
     }
 }
+
+/// The statuses in both outboxes.
+const ALL_ROWS: &str =
+    "(SELECT status FROM outbox_event UNION ALL SELECT status FROM saved_event) both_outboxes";
+
+const RANDOM_ROW_IDS: &str = "\
+CREATE FUNCTION random_id() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN NEW.id := gen_random_uuid(); RETURN NEW; END $$;
+CREATE TRIGGER random_id BEFORE INSERT ON saved_event FOR EACH ROW EXECUTE FUNCTION random_id()";
+
+/// Time has passed: the saved rows are deleted, as usual, and the route has forgotten their keys. Only
+/// the processed ids would stop the duplicates.
+const DELETE_FOREIGN_IDS: &str = "\
+DELETE FROM saved_event;
+DELETE FROM processed_event;
+UPDATE outbox_event SET status = 'PENDING'";
 
 /// It spares the trial with which a relay starts, which would refuse the table.
 const MARK_TOO_EARLY: &str = "\

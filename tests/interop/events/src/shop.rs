@@ -1,10 +1,11 @@
 //! A shop: its orders and outbox in a database, a payments service that counts, and how they are joined.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use oncegate_test_support::upstream::{End, Execution};
+use oncegate_test_support::wait::until;
 use oncegate_test_support::{Gateway, Policy, Reply, Request, Route, Upstream};
 use parking_lot::Mutex;
 use tokio_postgres::Client;
@@ -24,6 +25,14 @@ pub struct Shop {
     /// The keys that were charged, each with its number.
     charged: Arc<Mutex<HashMap<String, usize>>>,
     loses_answer: Arc<AtomicBool>,
+    rate_limit: Arc<Mutex<RateLimit>>,
+}
+
+#[derive(Default)]
+struct RateLimit {
+    is_on: bool,
+    /// The numbers of the requests that it has refused.
+    refused: HashSet<usize>,
 }
 
 impl Shop {
@@ -34,6 +43,8 @@ impl Shop {
         let known = Arc::clone(&charged);
         let loses_answer = Arc::new(AtomicBool::new(false));
         let loses = Arc::clone(&loses_answer);
+        let rate_limit = Arc::new(Mutex::new(RateLimit::default()));
+        let limit = Arc::clone(&rate_limit);
         payments.always(move |execution| {
             if is_of_other_client(execution) {
                 return Reply::status(200);
@@ -47,13 +58,28 @@ impl Shop {
                     None => Reply::status(404),
                 };
             }
+            let mut limit = limit.lock();
+            if limit.is_on && execution.run % 2 == 0 {
+                limit.refused.insert(execution.run);
+                return Reply::status(429).header("Retry-After", "1");
+            }
             charged.insert(execution.bare_key().to_owned(), execution.run);
             match loses.swap(false, Ordering::Relaxed) {
                 true => Reply::nothing(End::Reset),
                 false => Reply::counted(execution.run),
             }
         });
-        Self { payments, charged, loses_answer }
+        Self { payments, charged, loses_answer, rate_limit }
+    }
+
+    /// While this is on, every second request gets a 429 and is not charged.
+    pub fn limit_rate(&self, is_on: bool) {
+        self.rate_limit.lock().is_on = is_on;
+    }
+
+    /// How many requests the rate limit has refused.
+    pub fn refused(&self) -> usize {
+        self.rate_limit.lock().refused.len()
     }
 
     /// The next charge is made, and its connection breaks before the answer.
@@ -64,12 +90,16 @@ impl Shop {
     /// A guarded `POST /v1/charges`. It has a probe, because a killed gateway leaves keys with an unknown
     /// outcome.
     pub fn policy(&self) -> Policy {
+        Policy::with(&self.payments).route(Self::route())
+    }
+
+    /// The route of [`Shop::policy`].
+    pub fn route() -> Route {
         let probe = "{ path = \"/v1/charges/by-key/{key}\", answer = \"probe\", after = \"1s\", \
                      completed = { status = [200] }, never_happened = { status = [404] } }";
         let route = Route::guarded("charge", CHARGES).set("lease", "\"1s\"").set("probe", probe);
         // The relay and the consumer must cope with `in-progress`, and choose their own pause after a bare 503.
-        let route = route.without_waiting().set("settle", "{ require_evidence = false }");
-        Policy::with(&self.payments).route(route)
+        route.without_waiting().set("settle", "{ require_evidence = false }")
     }
 
     /// How many charges there were.
@@ -80,7 +110,9 @@ impl Shop {
     /// The charges, without the questions of probes.
     pub fn charges(&self) -> Vec<Execution> {
         let executions = self.payments.executions().into_iter();
+        let limit = self.rate_limit.lock();
         executions
+            .filter(|execution| !limit.refused.contains(&execution.run))
             .filter(|execution| execution.method == "POST" && !is_of_other_client(execution))
             .collect()
     }
@@ -88,8 +120,12 @@ impl Shop {
 
 /// Shows a gateway a success. After a restart, its probes free no key without one.
 pub(crate) async fn charge_for_other_client(gateway: &Gateway) {
-    let answer = gateway.send(Request::post(CHARGES).key(OTHER_CLIENT).json("{}")).await;
-    assert_eq!(answer.status, 200, "{answer:?}");
+    // On a busy machine, the gateway's store can time out.
+    until("a charge for another client", async || {
+        let answer = gateway.send(Request::post(CHARGES).key(OTHER_CLIENT).json("{}")).await;
+        (answer.status == 200).then_some(())
+    })
+    .await;
 }
 
 fn is_of_other_client(execution: &Execution) -> bool {

@@ -21,6 +21,9 @@ CREATE TABLE outbox_2 PARTITION OF outbox_event FOR VALUES WITH (MODULUS 3, REMA
 /// The partitions of a killed broker get new leaders after this session timeout.
 const FAILOVER: &str = "broker.session.timeout.ms=4000\nbroker.heartbeat.interval.ms=500";
 
+/// Of the topic `orders`.
+const PARTITIONS: usize = 4;
+
 /// Which servers a run has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Setup {
@@ -66,6 +69,8 @@ impl Servers {
     pub(super) async fn start(setup: Setup) -> Self {
         let database = Postgres::start().await;
         let client = shop::database(&database, "shop").await;
+        let saved = "CREATE TABLE saved_event (LIKE outbox_event INCLUDING ALL)";
+        client.batch_execute(saved).await.expect("a table can be made");
         let (pooler, brokers) = match setup {
             Setup::Plain => (None, vec![Broker::start().await]),
             Setup::Cluster => {
@@ -73,7 +78,7 @@ impl Servers {
                 (Some(Pooler::start(&database).await), Broker::start_secured(3, FAILOVER).await)
             }
         };
-        brokers[0].create("orders", 4);
+        brokers[0].create("orders", PARTITIONS);
         brokers[0].create("orders.dead-letters", 1);
         Self { setup, pooler, database, brokers }
     }
@@ -115,6 +120,14 @@ impl Servers {
         } else {
             self.pooler.as_mut().expect("the last server is the pooler").kill_and_restart().await;
         }
+    }
+
+    /// Tries to set a group's offsets to the beginning. That fails while the group has members.
+    pub(super) fn try_rewind(&self, group: &str) -> bool {
+        let rewinds = |broker: &Broker| {
+            (0..PARTITIONS).all(|partition| broker.try_set_offset(group, "orders", partition, 0))
+        };
+        self.brokers.iter().any(rewinds)
     }
 
     pub(super) fn kill_brokers(&mut self) {
