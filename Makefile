@@ -233,6 +233,7 @@ events-demo: setup-events build-events
 
 # The tests of `oncegate-events` that need PostgreSQL and Kafka: make events-test TESTS=relay
 events-test: setup-events build-events
+	@RELEASE_PROGRAM=oncegate-events tests/interop/upgrades/build.sh 0.5.0
 	$(CARGO) test --locked --workspace --test events -- --ignored --test-threads=2 $(TESTS)
 
 # What `oncegate-events` costs and how fast it is, beside a consumer that was written by hand; last line:

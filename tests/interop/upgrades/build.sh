@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
 # Builds the program of each release in releases.txt from its commit, as target/releases/COMMIT/oncegate.
 # A program that is there is not built again. With versions as arguments, only those are built, and after
-# --and-next also the release that follows each.
+# --and-next also the release that follows each. RELEASE_PROGRAM=oncegate-events builds that program instead.
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 work=$target/releases/work
+program=${RELEASE_PROGRAM:-oncegate}
 
 build() { # version, commit
   if ! git cat-file -e "$2^{commit}" 2>/dev/null; then
@@ -29,16 +30,16 @@ build() { # version, commit
 
   # 0.1.0 does not use these two features. Without them the whole plugin engine would be compiled again.
   (cd "$work/source" && CARGO_TARGET_DIR=$work/target CARGO_INCREMENTAL=0 \
-    "${CARGO:-cargo}" build --locked --workspace --bin oncegate --config "$work/profile.toml" \
+    "${CARGO:-cargo}" build --locked --workspace --bin "$program" --config "$work/profile.toml" \
     --features wasmtime/winch,wasmparser/hash-collections)
-  mv "$work/target/debug/oncegate" "$target/releases/$2/oncegate"
+  mv "$work/target/debug/$program" "$target/releases/$2/$program"
 }
 
 previous=none
 while read -r version commit _ <&3; do
   case $version in '#'* | '') continue ;; esac
   if [ $# -eq 0 ] || [[ " $* " == *" $version "* || " $* " == " --and-next"*" $previous "* ]]; then
-    [ -x "$target/releases/$commit/oncegate" ] || build "$version" "$commit"
+    [ -x "$target/releases/$commit/$program" ] || build "$version" "$commit"
   fi
   previous=$version
 done 3<tests/interop/upgrades/releases.txt

@@ -17,6 +17,7 @@ mod losses;
 mod not_its_fault;
 mod offsets;
 mod outbox;
+mod previous_release;
 mod records;
 mod relay;
 mod restore;
