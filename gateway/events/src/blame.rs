@@ -20,9 +20,6 @@ const FAILURES_MIN: u32 = 5;
 const REFUSED_MAX: usize = 100;
 /// and the first of them this long ago.
 const REFUSED_FOR_MAX: Duration = Duration::from_secs(30);
-/// A job that has worked stops when its settings have been refused for this long. A restart may be
-/// needed then, because credentials are read at startup.
-const MISCONFIGURED_FOR_MAX: Duration = Duration::from_secs(120);
 /// The delay for an operation that is still running, if the gateway sends no `Retry-After`.
 const RUNNING_RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -53,8 +50,6 @@ struct Evidence {
     delivered: HashMap<String, Instant>,
     /// When the first event was refused, and how many were, before any delivery.
     refused: Option<(Instant, usize)>,
-    /// Since when each route has refused the settings.
-    misconfigured: HashMap<String, Instant>,
 }
 
 /// One attempt, with the evidence from before it began.
@@ -111,7 +106,9 @@ impl Blame {
             Verdict::Suspect(reason) if self.are_all_refused(&attempt) => Decision::Stop(format!(
                 "{REFUSED_MAX} events were refused and none delivered: {reason}"
             )),
-            Verdict::Misconfigured(reason) if !self.may_pass(&attempt) => Decision::Stop(reason),
+            // Settings that have worked are right, so the cause is elsewhere and may pass.
+            Verdict::Misconfigured(reason) if !self.has_worked(&attempt) => Decision::Stop(reason),
+            Verdict::Fatal(reason) => Decision::Stop(reason),
             Verdict::Unguarded(reason) => Decision::SetAsideAndStop(reason),
             Verdict::Suspect(reason) | Verdict::Misconfigured(reason) => wait(None, reason),
             Verdict::Unreachable(after, reason)
@@ -121,19 +118,15 @@ impl Blame {
     }
 
     fn note_delivery(&self, attempt: &Attempt<'_>) {
-        let Evidence { delivered, misconfigured, .. } = &mut *self.evidence();
-        misconfigured.remove(attempt.route);
+        let delivered = &mut self.evidence().delivered;
         match delivered.get_mut(attempt.route) {
             Some(latest) => *latest = attempt.began.max(*latest),
             None => drop(delivered.insert(attempt.route.to_owned(), attempt.began)),
         }
     }
 
-    /// Whether a refusal of the settings may be temporary, because they have worked until recently.
-    fn may_pass(&self, attempt: &Attempt<'_>) -> bool {
-        let Evidence { delivered, misconfigured, .. } = &mut *self.evidence();
-        let since = misconfigured.entry(attempt.route.to_owned()).or_insert(attempt.began);
-        delivered.contains_key(attempt.route) && since.elapsed() < MISCONFIGURED_FOR_MAX
+    fn has_worked(&self, attempt: &Attempt<'_>) -> bool {
+        self.evidence().delivered.contains_key(attempt.route)
     }
 
     fn are_all_refused(&self, attempt: &Attempt<'_>) -> bool {
@@ -198,18 +191,19 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn settings_that_have_worked_are_retried_for_a_while() {
+    async fn settings_that_have_worked_are_retried_however_long_they_are_refused() {
         let blame = Blame::default();
         let stops = || {
             let refused = Verdict::Misconfigured("401".to_owned());
             matches!(blame.decide(blame.begin("a", 0), refused, true), Decision::Stop(_))
         };
         assert!(stops(), "they have never worked");
-        advance(MISCONFIGURED_FOR_MAX).await;
         blame.decide(blame.begin("a", 0), Verdict::Done, false);
         assert!(!stops());
-        advance(MISCONFIGURED_FOR_MAX).await;
-        assert!(stops());
+        advance(Duration::from_secs(86_400)).await;
+        assert!(!stops());
+        let fatal = blame.decide(blame.begin("a", 0), Verdict::Fatal("login".to_owned()), false);
+        assert!(matches!(fatal, Decision::Stop(_)), "only a new client can continue");
     }
 
     #[tokio::test(start_paused = true)]

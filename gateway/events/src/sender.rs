@@ -117,9 +117,8 @@ impl Sender {
             Err(WriteError::Transient(reason) | WriteError::NoTopic(reason)) => {
                 Verdict::Unreachable(None, reason)
             }
-            Err(WriteError::Fatal(reason) | WriteError::Forbidden(reason)) => {
-                Verdict::Misconfigured(reason)
-            }
+            Err(WriteError::Forbidden(reason)) => Verdict::Misconfigured(reason),
+            Err(WriteError::Fatal(reason)) => Verdict::Fatal(reason),
         })
     }
 }

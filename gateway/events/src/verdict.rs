@@ -33,6 +33,8 @@ pub(crate) enum Verdict {
     Reject(String),
     /// It was refused, as every event would be with these settings.
     Misconfigured(String),
+    /// The job's client has given up. Only a new one can deliver events.
+    Fatal(String),
     /// It got a success that the gateway has not confirmed. If it has run, it would run again.
     Unguarded(String),
 }
@@ -42,7 +44,7 @@ impl Verdict {
     pub(crate) fn report(&self, destination: &Contact) {
         match self {
             Self::Done | Self::Busy(..) | Self::Failed(..) => destination.reached(),
-            Self::Unreachable(_, reason) | Self::Misconfigured(reason) => {
+            Self::Unreachable(_, reason) | Self::Misconfigured(reason) | Self::Fatal(reason) => {
                 destination.failed(reason)
             }
             // These can come about without a response of the destination.
@@ -195,7 +197,7 @@ mod tests {
             Verdict::Suspect(_) => "suspect",
             Verdict::Reject(_) => "never",
             Verdict::Unguarded(_) => "unguarded",
-            Verdict::Misconfigured(_) => "stop",
+            Verdict::Misconfigured(_) | Verdict::Fatal(_) => "stop",
         }
     }
 

@@ -153,7 +153,7 @@ async fn deliver(
         | Verdict::Failed(_, reason)
         | Verdict::Suspect(reason)
         | Verdict::Reject(reason) => Ok(doubt.noted(Some(reason))),
-        Verdict::Misconfigured(reason) | Verdict::Unguarded(reason) => {
+        Verdict::Misconfigured(reason) | Verdict::Fatal(reason) | Verdict::Unguarded(reason) => {
             anyhow::bail!("{}: {reason}", record.place())
         }
     }
