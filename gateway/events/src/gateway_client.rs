@@ -25,7 +25,7 @@ use crate::outgoing::Outgoing;
 use crate::retention::DedupWindow;
 use crate::reused_offsets::{ADVICE, is_replay_from_before};
 use crate::settings::{Gateway, Paths, Route};
-use crate::verdict::{Certainty, RouteFacts, Verdict, certainty, outcome, verdict};
+use crate::verdict::{Certainty, RouteFacts, Verdict, certainty, is_page, outcome, verdict};
 
 /// Enough for a problem document. More of a response is not read.
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
@@ -144,7 +144,7 @@ impl GatewayClient {
     }
 
     fn read(&self, event: &Event<'_>, route: &Route, head: &Parts, body: &[u8]) -> Verdict {
-        self.routes.learn(route, &head.headers);
+        self.routes.learn(route, head);
         let is_problem = head.headers.contains_key("idempotency-retry");
         let code = if is_problem { code_of(body) } else { None };
         if event.is_id_an_offset
@@ -158,7 +158,9 @@ impl GatewayClient {
         }
         let facts = RouteFacts {
             is_fixed: route.path.is_fixed() && route.method.is_fixed(),
-            is_guarded: self.routes.is_guarded(route),
+            // The lookup can read a file, so it is made only for a page.
+            has_no_pages: is_page(head.status, &head.headers)
+                && self.routes.has_no_pages(&self.gateway, route),
         };
         let verdict = verdict(head.status, &head.headers, code.as_deref(), facts);
         if let Verdict::Reject(reason) = &verdict

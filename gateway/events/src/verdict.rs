@@ -58,8 +58,8 @@ impl Verdict {
 pub(crate) struct RouteFacts {
     /// Whether all its events have the same method and path.
     pub(crate) is_fixed: bool,
-    /// Whether the policy or an earlier response has shown that the gateway guards it.
-    pub(crate) is_guarded: bool,
+    /// Whether a web page with a success is known not to come from its API.
+    pub(crate) has_no_pages: bool,
 }
 
 /// What a response shows about the executions of an event.
@@ -77,6 +77,12 @@ pub(crate) enum Certainty {
 pub(crate) fn outcome(headers: &HeaderMap) -> Option<&str> {
     let outcome = headers.get("idempotency-status")?.to_str().ok();
     outcome.filter(|outcome| !["passed", "pass-failed", "no-route"].contains(outcome))
+}
+
+/// Whether a response is a web page with a success, as a proxy may show during maintenance.
+pub(crate) fn is_page(status: StatusCode, headers: &HeaderMap) -> bool {
+    let kind = headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
+    status.is_success() && kind.is_some_and(|kind| kind.starts_with("text/html"))
 }
 
 /// Classifies a response. `code` is the problem code from its body.
@@ -107,18 +113,18 @@ pub(crate) fn verdict(
         return Verdict::Suspect(describe());
     }
     // A success without an outcome can also come from an API behind an unguarded route, where each
-    // retry would run. So it counts as a proxy's only if it is a web page, on a route that was guarded.
-    let is_page = text("content-type").is_some_and(|kind| kind.starts_with("text/html"));
+    // retry would run. So it counts as a proxy's only if it is a web page, and the API sends none.
     let is_from_proxy = status.is_server_error()
         || matches!(status.as_u16(), 408 | 429)
-        || status.is_success() && is_page && route.is_guarded;
+        || is_page(status, headers) && route.has_no_pages;
     let is_not_now = status == StatusCode::TOO_MANY_REQUESTS || after.is_some();
     match outcome {
         None if retry == Some("same-key") => Verdict::Busy(after, describe()),
         None if retry.is_some() && !route.is_fixed => Verdict::Suspect(describe()),
         None if retry.is_none() && is_from_proxy => {
             let reason = format!(
-                "the response {} is not from a guarded route of the gateway",
+                "the response {} is not from a guarded route of the gateway. Either a proxy has sent it, or the \
+                 route has lost its guard and each retry runs again",
                 status.as_str()
             );
             Verdict::Unreachable(after, reason)
@@ -174,7 +180,7 @@ fn retry_after(headers: &HeaderMap) -> Option<Duration> {
 mod tests {
     use super::*;
 
-    const GUARDED: RouteFacts = RouteFacts { is_fixed: true, is_guarded: true };
+    const GUARDED: RouteFacts = RouteFacts { is_fixed: true, has_no_pages: true };
 
     fn read(status: u16, outcome: &str, retry: &str, code: Option<&str>) -> Verdict {
         let mut headers = HeaderMap::new();
@@ -280,12 +286,12 @@ mod tests {
     }
 
     #[test]
-    fn a_page_with_a_success_is_retried_only_on_a_route_that_was_guarded() {
+    fn a_page_with_a_success_is_retried_only_if_the_api_sends_none() {
         let mut headers = HeaderMap::new();
         headers.insert("content-type", "text/html; charset=utf-8".parse().expect("a value"));
         let read = |route| label(&verdict(StatusCode::OK, &headers, None, route));
         assert_eq!(read(GUARDED), "unreachable");
-        assert_eq!(read(RouteFacts { is_guarded: false, ..GUARDED }), "unguarded");
+        assert_eq!(read(RouteFacts { has_no_pages: false, ..GUARDED }), "unguarded");
     }
 
     #[test]

@@ -1,20 +1,30 @@
-//! What a job knows about its routes: whether the gateway guards them, and for how long it remembers
-//! their keys. That comes from the gateway's policy if the settings name it, and from its responses.
+//! What a job knows about its routes: how long the gateway remembers their keys, and whether their
+//! API responds with web pages. That comes from the gateway's policy if the settings name it, and
+//! from its responses.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
-use http::HeaderMap;
+use http::response::Parts;
 use oncegate_policy::loading::load_policy_set;
 use oncegate_policy::matching::canonical;
 use oncegate_policy::routes::{Guard, Mode, PolicySet};
 use parking_lot::Mutex;
 
 use crate::settings::{Gateway, Paths, Route};
-use crate::verdict::{gateway_retention, outcome};
+use crate::verdict::{gateway_retention, is_page, outcome};
 
-/// The guarded routes by their configured paths, each with the shortest retention that is known.
-pub(super) struct KnownRoutes(Mutex<HashMap<String, Option<Duration>>>);
+/// The guarded routes by their configured paths.
+pub(super) struct KnownRoutes(Mutex<HashMap<String, KnownRoute>>);
+
+/// `None` means that nothing has shown it yet.
+#[derive(Clone, Copy, Default)]
+struct KnownRoute {
+    /// The shortest that is known.
+    retention: Option<Duration>,
+    /// Whether any success that the gateway has confirmed was a web page.
+    has_pages: Option<bool>,
+}
 
 impl KnownRoutes {
     pub(super) fn new(gateway: &Gateway, paths: &Paths) -> Self {
@@ -23,7 +33,8 @@ impl KnownRoutes {
             Some(Ok(policy)) => {
                 for route in paths.all() {
                     if let Ok((_, guard)) = guard(gateway, route, &policy) {
-                        known.note(route, Some(remembers_for(guard)));
+                        let retention = Some(remembers_for(guard));
+                        known.note(route, KnownRoute { retention, has_pages: None });
                     }
                 }
             }
@@ -33,33 +44,47 @@ impl KnownRoutes {
         known
     }
 
-    pub(super) fn learn(&self, route: &Route, response: &HeaderMap) {
-        match outcome(response) {
-            // Other responses do not show when the retention began.
-            Some("fresh" | "replayed") => self.note(route, gateway_retention(response)),
-            Some(_) => self.note(route, None),
-            None => {}
+    pub(super) fn learn(&self, route: &Route, response: &Parts) {
+        let Parts { status, headers, .. } = response;
+        let Some(outcome) = outcome(headers) else { return };
+        // Other responses do not show when the retention began.
+        let shows_retention = matches!(outcome, "fresh" | "replayed");
+        let retention = if shows_retention { gateway_retention(headers) } else { None };
+        let has_pages = status.is_success().then(|| is_page(*status, headers));
+        self.note(route, KnownRoute { retention, has_pages });
+    }
+
+    fn note(&self, route: &Route, new: KnownRoute) {
+        let mut all = self.0.lock();
+        match all.get_mut(route.path.as_str()) {
+            Some(known) => {
+                known.retention = known.retention.into_iter().chain(new.retention).min();
+                known.has_pages = known.has_pages.max(new.has_pages);
+            }
+            None => drop(all.insert(route.path.as_str().to_owned(), new)),
         }
     }
 
-    fn note(&self, route: &Route, retention: Option<Duration>) {
-        let mut known = self.0.lock();
-        match known.get_mut(route.path.as_str()) {
-            Some(shortest) => *shortest = shortest.iter().copied().chain(retention).min(),
-            None => drop(known.insert(route.path.as_str().to_owned(), retention)),
-        }
+    fn get(&self, route: &Route) -> KnownRoute {
+        self.0.lock().get(route.path.as_str()).copied().unwrap_or_default()
     }
 
-    pub(super) fn is_guarded(&self, route: &Route) -> bool {
-        self.0.lock().contains_key(route.path.as_str())
+    /// Whether an unconfirmed page cannot be from the route's API. Before the first success, that holds
+    /// only if the route is still guarded, so the policy is read again.
+    pub(super) fn has_no_pages(&self, gateway: &Gateway, route: &Route) -> bool {
+        if let Some(has_pages) = self.get(route).has_pages {
+            return !has_pages;
+        }
+        let policy = gateway.policy.as_deref().and_then(|path| load_policy_set(path).ok());
+        policy.is_some_and(|policy| guard(gateway, route, &policy).is_ok())
     }
 
     pub(super) fn retention(&self, route: &Route) -> Option<Duration> {
-        *self.0.lock().get(route.path.as_str())?
+        self.get(route).retention
     }
 
     pub(super) fn shortest_retention(&self) -> Option<Duration> {
-        self.0.lock().values().flatten().copied().min()
+        self.0.lock().values().filter_map(|known| known.retention).min()
     }
 }
 

@@ -45,7 +45,8 @@ impl Ingress {
         self.send_to(self.gateway);
     }
 
-    fn send_to(&self, server: SocketAddr) {
+    /// From now on, requests reach this server.
+    pub fn send_to(&self, server: SocketAddr) {
         self.proxy.redirect(server);
         self.proxy.end_all(How::Close);
     }

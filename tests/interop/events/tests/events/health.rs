@@ -18,7 +18,7 @@ async fn until_cut_off(process: &EventsProcess, task: &str, peer: &str) {
     );
 }
 
-async fn until_ready(process: &EventsProcess) {
+pub(crate) async fn until_ready(process: &EventsProcess) {
     until("the process to be ready", async || {
         (process.ask("/readyz").await.0 == 200).then_some(())
     })

@@ -4,8 +4,9 @@ use oncegate_events_tests::shop::{CHARGES, configuration, write};
 use oncegate_events_tests::{Broker, EventsProcess, Ingress};
 use oncegate_test_support::process::Signal;
 use oncegate_test_support::wait::until;
-use oncegate_test_support::{Gate, Policy, Reply, Route};
+use oncegate_test_support::{Gate, Gateway, Policy, Reply, Route, Store, StoreKind};
 
+use crate::health::until_ready;
 use crate::outbox::World;
 use crate::restore::{both_jobs, until_committed, write_events};
 
@@ -45,6 +46,37 @@ async fn a_success_of_an_unguarded_route_is_neither_finished_nor_repeated() {
         .until_count("outbox_event WHERE status = 'PARKED' AND last_error ~ '^check your API'", 1)
         .await;
     assert_eq!(world.bodies(), ["1"]);
+}
+
+/// The API's own successes are web pages, so they look like a proxy's once the guard is gone. One relay
+/// has seen such a success, and the other knows the route only from the policy.
+#[tokio::test]
+#[ignore = "needs PostgreSQL: make events-test"]
+async fn a_page_of_an_api_whose_route_loses_its_guard_is_not_repeated() {
+    let world = World::start().await;
+    world.shop.payments.always(|_| Reply::status(200).header("Content-Type", "text/html"));
+    let open =
+        || Policy::with(&world.shop.payments).route(Route::open("charge", &["POST"], CHARGES));
+    let store = Store::start(StoreKind::Embedded);
+    let unguarded = Gateway::start(&store, open()).await;
+    for (parked, has_seen_a_success) in [(1, true), (2, false)] {
+        let ingress = Ingress::start(world.gateway.address()).await;
+        let policy = world.server.file("policy.toml", &world.shop.policy().to_string());
+        let settings = configuration(&world.server.url("shop"), &ingress.url(), "")
+            .replace("[gateway]", &format!("[gateway]\npolicy = {policy:?}"));
+        let mut relay = EventsProcess::start(&settings).await;
+        until_ready(&relay).await;
+        if has_seen_a_success {
+            world.until_status(&write(&world.outbox, "a", "0").await, "PUBLISHED").await;
+        } else {
+            world.server.file("policy.toml", &open().to_string());
+        }
+        ingress.send_to(unguarded.address());
+        let id = write(&world.outbox, "a", &parked.to_string()).await;
+        assert_eq!(relay.exited().await.code(), Some(1));
+        world.until_status(&id, "PARKED").await;
+    }
+    assert_eq!(world.bodies(), ["0", "1", "2"]);
 }
 
 /// The row is old and has failed often, and another one gets through.
