@@ -14,7 +14,7 @@ use oncegate_config::layers::Environment;
 use oncegate_config::log::Log;
 use oncegate_config::terminal::{output, print_stderr};
 
-use crate::consumer::bring_back::{self, Request};
+use crate::consumer::bring_back::{self, LetterAction};
 use crate::consumer::processed::definition as processed;
 use crate::database::finding::SchemaError;
 use crate::escape::escaped;
@@ -110,18 +110,18 @@ struct DeadLetters {
 }
 
 /// Why a command ended early.
-enum Failure {
+enum CommandError {
     Invalid(String),
     Failed(anyhow::Error),
 }
 
-impl From<std::io::Error> for Failure {
+impl From<std::io::Error> for CommandError {
     fn from(error: std::io::Error) -> Self {
         Self::Failed(error.into())
     }
 }
 
-impl From<anyhow::Error> for Failure {
+impl From<anyhow::Error> for CommandError {
     fn from(error: anyhow::Error) -> Self {
         match error.downcast::<SchemaError>() {
             Ok(schema_error) => Self::Invalid(schema_error.to_string()),
@@ -136,20 +136,20 @@ pub(crate) async fn run(arguments: Arguments) -> ExitCode {
     let done = match arguments.command {
         Command::Check(arguments) => check(arguments).await,
         Command::Run(config) => match read(&config) {
-            Ok(settings) => crate::process::run(settings).await.map_err(Failure::Failed),
+            Ok(settings) => crate::process::run(settings).await.map_err(CommandError::Failed),
             Err(failure) => Err(failure),
         },
-        Command::Table => write!(output(), "{}", tables()).map_err(Failure::from),
+        Command::Table => write!(output(), "{}", tables()).map_err(CommandError::from),
         Command::Parked(arguments) => parked(arguments).await,
         Command::DeadLetters(arguments) => dead_letters(arguments).await,
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,
-        Err(Failure::Invalid(reasons)) => {
+        Err(CommandError::Invalid(reasons)) => {
             print_stderr(reasons);
             ExitCode::from(INVALID)
         }
-        Err(Failure::Failed(error)) => {
+        Err(CommandError::Failed(error)) => {
             print_stderr(format_args!("oncegate-events: {error:#}"));
             ExitCode::from(FAILED)
         }
@@ -165,12 +165,12 @@ fn tables() -> String {
     )
 }
 
-fn read(config: &Config) -> Result<Settings, Failure> {
+fn read(config: &Config) -> Result<Settings, CommandError> {
     load(&config.config, &Environment::of_process())
-        .map_err(|problems| Failure::Invalid(problems.to_string()))
+        .map_err(|problems| CommandError::Invalid(problems.to_string()))
 }
 
-async fn check(arguments: Check) -> Result<(), Failure> {
+async fn check(arguments: Check) -> Result<(), CommandError> {
     let settings = read(&arguments.config)?;
     let (relays, consumers) = (settings.relays.len(), settings.consumers.len());
     let findings = crate::check::check(settings, !arguments.offline).await?;
@@ -179,13 +179,13 @@ async fn check(arguments: Check) -> Result<(), Failure> {
         writeln!(out, "{note}")?;
     }
     if !findings.errors.is_empty() {
-        return Err(Failure::Invalid(findings.errors.join("\n")));
+        return Err(CommandError::Invalid(findings.errors.join("\n")));
     }
     writeln!(out, "ok: {relays} relays, {consumers} consumers")?;
     Ok(())
 }
 
-async fn parked(arguments: Parked) -> Result<(), Failure> {
+async fn parked(arguments: Parked) -> Result<(), CommandError> {
     let relays = read(&arguments.config)?.relays;
     let mut outbox = Outbox::new(find_job("relay", relays, &arguments.relay, |own| &own.name)?);
     if arguments.return_all || !arguments.r#return.is_empty() {
@@ -217,13 +217,13 @@ async fn parked(arguments: Parked) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn dead_letters(arguments: DeadLetters) -> Result<(), Failure> {
+async fn dead_letters(arguments: DeadLetters) -> Result<(), CommandError> {
     let consumers = read(&arguments.config)?.consumers;
     let consumer = find_job("consumer", consumers, &arguments.consumer, |own| &own.name)?;
     let request = match (arguments.return_all, arguments.r#return.is_empty()) {
-        (true, _) => Request::ReturnAll,
-        (false, true) => Request::List,
-        (false, false) => Request::Return(arguments.r#return.into_iter().collect()),
+        (true, _) => LetterAction::ReturnAll,
+        (false, true) => LetterAction::List,
+        (false, false) => LetterAction::Return(arguments.r#return.into_iter().collect()),
     };
     let done = tokio::task::spawn_blocking(move || {
         bring_back::dead_letters(&consumer, request, &mut output())
@@ -236,10 +236,12 @@ fn find_job<T>(
     jobs: Vec<T>,
     name: &str,
     name_of: fn(&T) -> &str,
-) -> Result<Arc<T>, Failure> {
+) -> Result<Arc<T>, CommandError> {
     let known = jobs.iter().map(name_of).collect::<Vec<_>>().join(", ");
     let found = jobs.into_iter().find(|job| name_of(job) == name).map(Arc::new);
-    found.ok_or_else(|| Failure::Invalid(format!("there is no {kind} {name:?}; known: {known}")))
+    found.ok_or_else(|| {
+        CommandError::Invalid(format!("there is no {kind} {name:?}; known: {known}"))
+    })
 }
 
 #[cfg(test)]

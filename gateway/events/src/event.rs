@@ -35,7 +35,8 @@ pub(crate) struct Event<'a> {
 pub(crate) fn last_header<'a>(headers: &'a [Header], name: &str) -> Option<&'a [u8]> {
     let equal = headers.iter().rfind(|(own, _)| own == name);
     let similar = || headers.iter().rfind(|(own, _)| own.eq_ignore_ascii_case(name));
-    equal.or_else(similar)?.1.as_deref()
+    let (_, value) = equal.or_else(similar)?;
+    value.as_deref()
 }
 
 /// The string, number or boolean at a path such as `order.lines.0.id` in a JSON payload. A number

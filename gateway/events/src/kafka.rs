@@ -32,7 +32,7 @@ mod writer;
 #[cfg(not(feature = "kafka"))]
 pub(crate) use self::absent::{Inspector, Reader, Scanner, Writer, validate};
 pub(crate) use self::types::{
-    CLIENT_ID, ReadError, Record, Settings, Topic, TopicRetention, WriteError,
+    CLIENT_ID, ReadError, Record, ResourceConfig, Topic, TopicRetention, WriteError,
 };
 #[cfg(feature = "kafka")]
 pub(crate) use self::{

@@ -82,7 +82,8 @@ impl Partition {
     }
 
     fn epoch_at(&self, offset: i64) -> Option<i32> {
-        *self.epochs.range(..=offset).next_back().filter(|_| !self.is_rewound)?.1
+        let (_, epoch) = self.epochs.range(..=offset).next_back().filter(|_| !self.is_rewound)?;
+        *epoch
     }
 
     fn note_epoch(&mut self, position: &Position) {
@@ -156,8 +157,9 @@ impl Progress {
         offset: i64,
         timestamp: Option<i64>,
     ) -> Ticket {
-        let topic_partition = (topic.into(), partition);
-        let own = self.own(Arc::clone(&topic_partition.0), partition);
+        let topic: Arc<str> = topic.into();
+        let own = self.own(Arc::clone(&topic), partition);
+        let topic_partition = (topic, partition);
         own.read_to = own.read_to.max(Some(offset + 1));
         let ticket = Ticket { offset, ownership: own.ownership, topic_partition, serial: 0 };
         self.hold(ticket, offset, timestamp)
@@ -231,8 +233,7 @@ impl Progress {
     /// The timestamp of the oldest unfinished record, in milliseconds since 1970. Records that were
     /// never fetched count too, which reveals a stalled client.
     pub(crate) fn oldest(&self) -> Option<i64> {
-        let firsts =
-            self.partitions.values().filter_map(|own| *own.unfinished.first_key_value()?.1);
+        let firsts = self.partitions.values().filter_map(|own| *own.unfinished.values().next()?);
         let is_open = |one: &&PendingRecord| {
             let own = self.partitions.get(&(Arc::clone(&one.topic), one.partition));
             own.is_some_and(|own| own.finished() <= Some(one.offset))

@@ -25,7 +25,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use self::chain::{ChainReport, Target, chains};
+use self::chain::{ChainContext, ChainReport, chains};
 use self::claims::{Claimed, Claims};
 use self::row::{RowOutcome, RowResult};
 use crate::database::finding::SchemaError;
@@ -44,13 +44,13 @@ pub(crate) async fn run(
     stop: CancellationToken,
     job: JobMetrics,
 ) -> Result<(), String> {
-    let target = Target::new(&relay, job.contact(Peer::of(&relay.destination)));
-    let target = target.map_err(|error| format!("{error:#}"))?;
+    let context = ChainContext::new(&relay, job.contact(Peer::of(&relay.destination)));
+    let context = context.map_err(|error| format!("{error:#}"))?;
     let (reports, results) = mpsc::unbounded_channel();
     let now = Instant::now();
     let mut task = RelayLoop {
         claims: Claims::new(Arc::clone(&relay), &instance),
-        target,
+        context,
         relay,
         database: job.contact(Peer::database),
         job,
@@ -71,7 +71,7 @@ pub(crate) async fn run(
 struct RelayLoop {
     relay: Arc<Relay>,
     claims: Claims,
-    target: Arc<Target>,
+    context: Arc<ChainContext>,
     job: JobMetrics,
     database: Contact,
     reports: mpsc::UnboundedSender<ChainReport>,
@@ -161,8 +161,8 @@ impl RelayLoop {
                     self.job.set_in_flight(self.in_flight);
                 }
                 for rows in chains(rows) {
-                    let target = Arc::clone(&self.target);
-                    tokio::spawn(chain::send(target, rows, deadline, self.reports.clone()));
+                    let context = Arc::clone(&self.context);
+                    tokio::spawn(chain::send(context, rows, deadline, self.reports.clone()));
                 }
             }
             Err(error) => self.database_failed(&error),

@@ -23,7 +23,8 @@ pub(crate) fn fill(template: &str, values: &[(&str, String)]) -> String {
     for part in parts {
         let (name, rest) = part.split_once('}').expect("a placeholder of the code has an end");
         let value = values.iter().find(|(own, _)| *own == name);
-        sql += &value.expect("a placeholder of the code has a value").1;
+        let (_, value) = value.expect("a placeholder of the code has a value");
+        sql += value;
         sql += rest;
     }
     sql

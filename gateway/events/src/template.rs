@@ -57,7 +57,8 @@ impl EventField {
             Self::Topic => event.topic?.as_bytes(),
             Self::Header(name) => last_header(event.headers, name)?,
             Self::Column(name) => {
-                event.columns.iter().find(|(own, _)| own == name)?.1.as_deref()?.as_bytes()
+                let (_, value) = event.columns.iter().find(|(own, _)| own == name)?;
+                value.as_deref()?.as_bytes()
             }
             Self::Payload(path) => {
                 return Some(json_field(event.payload?, path)?.into_owned().into_bytes().into());

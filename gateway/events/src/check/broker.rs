@@ -9,7 +9,7 @@ use regex::Regex;
 use super::findings::Findings;
 use crate::consumer::identify::identify;
 use crate::consumer::start::no_offsets;
-use crate::kafka::{CLIENT_ID, Inspector, Scanner, Settings, Topic};
+use crate::kafka::{CLIENT_ID, Inspector, ResourceConfig, Scanner, Topic};
 use crate::retention::{DedupWindow, describe};
 use crate::settings::{Consumer, Kafka, Start, Subscription};
 use crate::template::Template;
@@ -22,7 +22,7 @@ const SAMPLE_BYTES: usize = 1 << 20;
 pub(super) struct BrokerCheck {
     job: String,
     inspector: Inspector,
-    broker: Settings,
+    broker: ResourceConfig,
     is_strict: bool,
     pub(super) findings: Findings,
 }
@@ -57,7 +57,7 @@ impl BrokerCheck {
         kind: &str,
         name: &str,
         is_optional: bool,
-    ) -> anyhow::Result<Option<(usize, Settings)>> {
+    ) -> anyhow::Result<Option<(usize, ResourceConfig)>> {
         let missing = format!("the {kind} {name} does not exist");
         match (self.inspector.topic(name)?, self.broker.get("auto.create.topics.enable")) {
             (Topic::Found { partitions, rights, .. }, _) if rights.may_write => {
@@ -164,7 +164,11 @@ impl BrokerCheck {
     }
 
     /// Checks a topic that is read, and whether it keeps records for longer than they are deduplicated.
-    fn source(&mut self, name: &str, dedup_windows: &[DedupWindow]) -> anyhow::Result<Settings> {
+    fn source(
+        &mut self,
+        name: &str,
+        dedup_windows: &[DedupWindow],
+    ) -> anyhow::Result<ResourceConfig> {
         if !matches!(self.inspector.topic(name)?, Topic::Found { rights, .. } if rights.may_read) {
             self.error(&format!("the user has no right `Read` on the topic {name}"));
         }
@@ -189,7 +193,7 @@ impl BrokerCheck {
         Ok(settings)
     }
 
-    fn dead_letters(&mut self, name: &str, source: &Settings) -> anyhow::Result<()> {
+    fn dead_letters(&mut self, name: &str, source: &ResourceConfig) -> anyhow::Result<()> {
         let Some((_, settings)) = self.written("dead-letter topic", name, true)? else {
             return Ok(());
         };
@@ -199,7 +203,7 @@ impl BrokerCheck {
             );
             self.fault(true, &text);
         }
-        let limit = |settings: &Settings| settings.get::<usize>("max.message.bytes");
+        let limit = |settings: &ResourceConfig| settings.get::<usize>("max.message.bytes");
         if let Some((own, _)) =
             limit(&settings).zip(limit(source)).filter(|(own, source)| own < source)
         {

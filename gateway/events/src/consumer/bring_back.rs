@@ -15,7 +15,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use tokio::runtime::Handle;
 
-use super::dead_letters::DeadLetters;
+use super::dead_letters::DeadLetterWriter;
 use super::effect::Effect;
 use super::identify::identify;
 use super::letter::{Letter, LetterReader, name, receipt};
@@ -27,7 +27,7 @@ use crate::settings::{Consumer, Subscription};
 use crate::verdict::Verdict;
 
 /// What to do with the letters.
-pub(crate) enum Request {
+pub(crate) enum LetterAction {
     List,
     ReturnAll,
     /// Those of the records `TOPIC:PARTITION:OFFSET`.
@@ -37,7 +37,7 @@ pub(crate) enum Request {
 /// Prints a line for each letter, and fails if a wanted one is not delivered. Blocks.
 pub(crate) fn dead_letters(
     consumer: &Arc<Consumer>,
-    mut request: Request,
+    mut action: LetterAction,
     out: &mut impl Write,
 ) -> anyhow::Result<()> {
     let topics = topics(consumer)?;
@@ -49,7 +49,7 @@ pub(crate) fn dead_letters(
         Ok(())
     })?;
     let (effect, receipts) =
-        (Effect::new(consumer, Duration::ZERO)?, DeadLetters::new(Arc::clone(consumer)));
+        (Effect::new(consumer, Duration::ZERO)?, DeadLetterWriter::new(Arc::clone(consumer)));
     let (mut reader, mut delivered, mut left) = (LetterReader::default(), 0, 0);
     scan(&scanner, &topics, |topic, copy| {
         let Some(letter) = reader.read(copy) else { return Ok(()) };
@@ -59,15 +59,15 @@ pub(crate) fn dead_letters(
             return Ok(());
         }
         let place = letter.record.place();
-        let is_wanted = match &mut request {
-            Request::Return(places) if !places.contains(&place) => return Ok(()),
-            Request::Return(places) => places.remove(&place),
+        let is_wanted = match &mut action {
+            LetterAction::Return(places) if !places.contains(&place) => return Ok(()),
+            LetterAction::Return(places) => places.remove(&place),
             // Without a writer it may be another consumer's, or have been sent again by hand.
-            Request::ReturnAll => letter.consumer.is_some(),
-            Request::List => false,
+            LetterAction::ReturnAll => letter.consumer.is_some(),
+            LetterAction::List => false,
         };
         // An operator who names a letter has checked that its event has not run.
-        let is_named = matches!(request, Request::Return(_));
+        let is_named = matches!(action, LetterAction::Return(_));
         let doubt = if is_named { Doubt::default() } else { Doubt::read(&letter.reason) };
         let reason = match is_wanted {
             false => letter.reason.clone(),
@@ -90,11 +90,11 @@ pub(crate) fn dead_letters(
         left += 1;
         Ok(writeln!(out, "{}", line(consumer, &letter, &reason))?)
     })?;
-    if !matches!(request, Request::List) {
+    if !matches!(action, LetterAction::List) {
         writeln!(out, "{delivered} dead letters were delivered")?;
         anyhow::ensure!(left == 0, "{left} dead letters were not delivered");
     }
-    if let Request::Return(places) = request {
+    if let LetterAction::Return(places) = action {
         let places = Vec::from_iter(places).join(", ");
         anyhow::ensure!(places.is_empty(), "no dead letter waits for {places}");
     }

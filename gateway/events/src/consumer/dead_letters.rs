@@ -12,13 +12,13 @@ use crate::settings::Consumer;
 const PART_BYTES_MAX: usize = 512 << 10;
 const PART_BYTES_MIN: usize = 256;
 
-pub(super) struct DeadLetters {
+pub(super) struct DeadLetterWriter {
     consumer: Arc<Consumer>,
     /// Created for the first letter.
     writer: OnceCell<Writer>,
 }
 
-impl DeadLetters {
+impl DeadLetterWriter {
     pub(super) fn new(consumer: Arc<Consumer>) -> Self {
         Self { consumer, writer: OnceCell::new() }
     }

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::dead_letters::DeadLetters;
+use super::dead_letters::DeadLetterWriter;
 use super::effect::Effect;
 use super::identify::identify;
 use super::letter::{is_receipt, was_written_by};
@@ -42,7 +42,7 @@ pub(super) enum Step {
 pub(super) struct Delivery {
     consumer: Arc<Consumer>,
     pub(super) effect: Effect,
-    dead_letters: DeadLetters,
+    dead_letters: DeadLetterWriter,
     blame: Blame,
     /// With the destination.
     pub(super) contact: Contact,
@@ -60,7 +60,7 @@ impl Delivery {
     ) -> anyhow::Result<Self> {
         Ok(Self {
             effect: Effect::new(&consumer, LEARNING_TIME)?,
-            dead_letters: DeadLetters::new(Arc::clone(&consumer)),
+            dead_letters: DeadLetterWriter::new(Arc::clone(&consumer)),
             consumer,
             blame: Blame::default(),
             contact,

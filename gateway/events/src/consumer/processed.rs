@@ -36,10 +36,10 @@ pub(crate) struct ProcessedEvents {
     consumer: Arc<Consumer>,
     outbox: OutboxTables,
     /// To the task that has the connection. `in_flight` limits its length.
-    requests: OnceLock<mpsc::UnboundedSender<Request>>,
+    requests: OnceLock<mpsc::UnboundedSender<TableRequest>>,
 }
 
-enum Request {
+enum TableRequest {
     Process(Values, oneshot::Sender<Verdict>),
     DeleteOld(oneshot::Sender<anyhow::Result<bool>>),
 }
@@ -65,7 +65,7 @@ impl ProcessedEvents {
         Ok(findings)
     }
 
-    async fn ask<T>(&self, request: impl FnOnce(oneshot::Sender<T>) -> Request) -> Option<T> {
+    async fn ask<T>(&self, request: impl FnOnce(oneshot::Sender<T>) -> TableRequest) -> Option<T> {
         let requests = self.requests.get_or_init(|| {
             let (requests, received) = mpsc::unbounded_channel();
             let (consumer, outbox) = (Arc::clone(&self.consumer), self.outbox.clone());
@@ -82,7 +82,7 @@ impl ProcessedEvents {
     /// Writes the rows for an event. A duplicate counts as a success.
     pub(crate) async fn process(&self, record: &Record, id: &str, event_type: &str) -> Verdict {
         let values = Values::new(&self.consumer, record, id, event_type);
-        let verdict = self.ask(|answer| Request::Process(values, answer)).await;
+        let verdict = self.ask(|answer| TableRequest::Process(values, answer)).await;
         if self.consumer.identity.source == EventId::Offset
             && matches!(&verdict, Some(Verdict::Reject(reason)) if reason == SAME_ID)
         {
@@ -93,7 +93,7 @@ impl ProcessedEvents {
 
     /// Deletes one batch of old events. Returns whether there may be more.
     pub(crate) async fn delete_old(&self) -> anyhow::Result<bool> {
-        self.ask(Request::DeleteOld).await.unwrap_or(Ok(false))
+        self.ask(TableRequest::DeleteOld).await.unwrap_or(Ok(false))
     }
 }
 
@@ -108,14 +108,14 @@ struct TableWriter {
 }
 
 impl TableWriter {
-    async fn run(mut self, mut requests: mpsc::UnboundedReceiver<Request>) {
+    async fn run(mut self, mut requests: mpsc::UnboundedReceiver<TableRequest>) {
         while let Some(first) = requests.recv().await {
             let (mut events, mut answers, mut bytes) = (Vec::new(), Vec::new(), 0);
             let mut next = Some(first);
             while let Some(request) = next.take() {
                 match request {
-                    Request::DeleteOld(answer) => drop(answer.send(self.delete_old().await)),
-                    Request::Process(values, answer) => {
+                    TableRequest::DeleteOld(answer) => drop(answer.send(self.delete_old().await)),
+                    TableRequest::Process(values, answer) => {
                         bytes += values.size();
                         events.push(values);
                         answers.push(answer);

@@ -77,7 +77,10 @@ impl Entry {
 }
 
 /// The first entry of a key.
-pub(super) type Work = (OrderingKey, Entry);
+pub(super) struct Work {
+    pub(super) ordering_key: OrderingKey,
+    pub(super) entry: Entry,
+}
 
 #[derive(Default)]
 struct KeyState {
@@ -151,7 +154,7 @@ impl RecordQueue {
             }
             None => {
                 self.keys.insert(ordering_key, KeyState::default());
-                self.ready.push_back((ordering_key, entry));
+                self.ready.push_back(Work { ordering_key, entry });
             }
         }
         self.records += 1;
@@ -196,7 +199,7 @@ impl RecordQueue {
     }
 
     /// Finishes a running entry. The next one with its key becomes ready.
-    pub(super) fn end(&mut self, (ordering_key, entry): Work) {
+    pub(super) fn end(&mut self, Work { ordering_key, entry }: Work) {
         self.running -= 1;
         self.records -= 1;
         self.bytes -= entry.size();
@@ -207,7 +210,7 @@ impl RecordQueue {
         match state.waiting.pop_front() {
             Some(next) => {
                 state.bytes -= next.size();
-                self.ready.push_back((ordering_key, next));
+                self.ready.push_back(Work { ordering_key, entry: next });
             }
             None => drop(self.keys.remove(&ordering_key)),
         }
@@ -215,7 +218,7 @@ impl RecordQueue {
 
     /// Drops a running entry and all behind it, because another member has their partition.
     pub(super) fn abandon(&mut self, work: Work) {
-        if let Some(state) = self.keys.get_mut(&work.0) {
+        if let Some(state) = self.keys.get_mut(&work.ordering_key) {
             self.records -= std::mem::take(&mut state.waiting).len();
             self.bytes -= std::mem::take(&mut state.bytes);
         }
@@ -225,7 +228,8 @@ impl RecordQueue {
     /// Replaces a running gap by its records before `next`, and by a gap for the rest.
     pub(super) fn fill(
         &mut self,
-        (ordering_key, gap): (OrderingKey, Gap),
+        ordering_key: OrderingKey,
+        gap: Gap,
         records: Vec<Record>,
         next: i64,
         progress: &mut Progress,
@@ -249,7 +253,7 @@ impl RecordQueue {
             state.waiting.push_front(entry);
         }
         progress.finish(&gap.ticket);
-        self.end((ordering_key, Entry::Gap(gap)));
+        self.end(Work { ordering_key, entry: Entry::Gap(gap) });
     }
 
     /// Makes room in a full queue: the longest lines behind failing records become gaps.

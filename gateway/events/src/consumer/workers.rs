@@ -110,11 +110,11 @@ impl Workers {
 
     async fn work(self: Arc<Self>, first: Work) {
         let mut next = Some(first);
-        while let Some((ordering_key, entry)) = next {
+        while let Some(Work { ordering_key, entry }) = next {
             match entry {
                 Entry::Record(mut queued) => {
                     let step = self.delivery.step(&mut queued).await;
-                    self.end((ordering_key, Entry::Record(queued)), step);
+                    self.end(Work { ordering_key, entry: Entry::Record(queued) }, step);
                 }
                 Entry::Gap(gap) => self.fill(ordering_key, gap).await,
             }
@@ -136,12 +136,13 @@ impl Workers {
 
     async fn fill(self: &Arc<Self>, ordering_key: OrderingKey, gap: Gap) {
         if !self.progress().is_current(&gap.ticket) {
-            return self.state().queue.abandon((ordering_key, Entry::Gap(gap)));
+            return self.state().queue.abandon(Work { ordering_key, entry: Entry::Gap(gap) });
         }
         let step = match self.rereader.read(&gap).await {
             Ok((records, next)) => {
                 return self.state().queue.fill(
-                    (ordering_key, gap),
+                    ordering_key,
+                    gap,
                     records,
                     next,
                     &mut self.progress(),
@@ -160,7 +161,7 @@ impl Workers {
                 Step::Stop { is_done: false, reason }
             }
         };
-        self.end((ordering_key, Entry::Gap(gap)), step);
+        self.end(Work { ordering_key, entry: Entry::Gap(gap) }, step);
     }
 
     /// Notes the outcome of a step.
@@ -179,10 +180,10 @@ impl Workers {
             }
             Step::Wait(delay) => {
                 self.job.count(Outcome::failed, 1);
-                if !self.progress().is_current(work.1.ticket()) {
+                if !self.progress().is_current(work.entry.ticket()) {
                     return state.queue.abandon(work);
                 }
-                state.queue.suspend(work.0);
+                state.queue.suspend(work.ordering_key);
                 return self.retry_after(delay, work);
             }
             Step::Interrupted => false,
@@ -193,7 +194,7 @@ impl Workers {
             }
         };
         if is_finished {
-            self.progress().finish(work.1.ticket());
+            self.progress().finish(work.entry.ticket());
         }
         state.queue.end(work);
     }

@@ -43,16 +43,16 @@ FROM pg_class WHERE oid = to_regclass($1)";
 /// The table and those below it that hold rows, each with its valid B-tree indexes.
 const INDEXES: &str = "\
 WITH RECURSIVE tree AS (
-  SELECT to_regclass($1)::oid AS member
-  UNION SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = member)
-SELECT member::regclass::text, c.relkind = 'p', i.indisunique, pg_get_expr(i.indpred, i.indrelid),
+  SELECT to_regclass($1)::oid AS part
+  UNION SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = part)
+SELECT part::regclass::text, c.relkind = 'p', i.indisunique, pg_get_expr(i.indpred, i.indrelid),
   ARRAY(SELECT coalesce(a.attname::text, '') FROM unnest(i.indkey::int2[]) WITH ORDINALITY k (number, place)
-    LEFT JOIN pg_attribute a ON a.attrelid = member AND a.attnum = k.number
+    LEFT JOIN pg_attribute a ON a.attrelid = part AND a.attnum = k.number
     WHERE k.place <= i.indnkeyatts ORDER BY k.place)
-FROM tree JOIN pg_class c ON c.oid = member AND (c.relkind = 'r' OR member = to_regclass($1))
-  LEFT JOIN pg_index i ON i.indrelid = member AND i.indisvalid AND EXISTS (
+FROM tree JOIN pg_class c ON c.oid = part AND (c.relkind = 'r' OR part = to_regclass($1))
+  LEFT JOIN pg_index i ON i.indrelid = part AND i.indisvalid AND EXISTS (
     SELECT FROM pg_class x JOIN pg_am m ON m.oid = x.relam WHERE x.oid = i.indexrelid AND m.amname = 'btree')
-ORDER BY member <> to_regclass($1), member";
+ORDER BY part <> to_regclass($1), part";
 
 #[derive(Clone, Debug)]
 pub(crate) struct Column {
@@ -102,7 +102,7 @@ pub(crate) struct Index {
 
 /// The table itself, a partition, or a table that inherits from it.
 #[derive(Debug)]
-pub(crate) struct Member {
+pub(crate) struct TablePart {
     /// Quoted.
     pub(crate) name: String,
     pub(crate) is_partitioned: bool,
@@ -160,22 +160,18 @@ impl Table {
     }
 
     /// The table first, then its partitions.
-    pub(crate) async fn members(&self, session: &Session) -> Result<Vec<Member>, DatabaseError> {
-        let mut members = Vec::<Member>::new();
+    pub(crate) async fn parts(&self, session: &Session) -> Result<Vec<TablePart>, DatabaseError> {
+        let mut parts = Vec::<TablePart>::new();
         for row in session.run(INDEXES, &[(&self.name, Type::TEXT)]).await? {
             let name: String = row.get(0);
-            if members.last().is_none_or(|member| member.name != name) {
-                members.push(Member { name, is_partitioned: row.get(1), indexes: Vec::new() });
+            if parts.last().is_none_or(|part| part.name != name) {
+                parts.push(TablePart { name, is_partitioned: row.get(1), indexes: Vec::new() });
             }
-            if let (Some(is_unique), Some(member)) = (row.get(2), members.last_mut()) {
-                member.indexes.push(Index {
-                    columns: row.get(4),
-                    predicate: row.get(3),
-                    is_unique,
-                });
+            if let (Some(is_unique), Some(part)) = (row.get(2), parts.last_mut()) {
+                part.indexes.push(Index { columns: row.get(4), predicate: row.get(3), is_unique });
             }
         }
-        Ok(members)
+        Ok(parts)
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::SystemTime;
 
 use parking_lot::Mutex;
 
-use super::types::{Group, Offsets, ReadError, Record, Settings, Topic, WriteError};
+use super::types::{Group, Offsets, ReadError, Record, ResourceConfig, Topic, WriteError};
 use crate::event::Header;
 use crate::progress::{Position, Progress};
 use crate::settings::{Consumer, Kafka, Subscription};
@@ -61,8 +61,8 @@ absent!(Inspector { fn connect(&Kafka, Option<&str>); } {
     pub(crate) fn matching(&self, _: &[Subscription]) -> Vec<(Arc<str>, i32)> { match self.0 {} }
     pub(crate) fn topic(&self, _: &str) -> anyhow::Result<Topic> { match self.0 {} }
     pub(crate) fn group(&self, _: &str) -> anyhow::Result<Group> { match self.0 {} }
-    pub(crate) fn topic_settings(&self, _: &str) -> Settings { match self.0 {} }
-    pub(crate) fn broker_settings(&self) -> Settings { match self.0 {} }
+    pub(crate) fn topic_settings(&self, _: &str) -> ResourceConfig { match self.0 {} }
+    pub(crate) fn broker_settings(&self) -> ResourceConfig { match self.0 {} }
     pub(crate) fn offsets(&self, _: &[(Arc<str>, i32)]) -> anyhow::Result<Vec<Offsets>> { match self.0 {} }
     pub(crate) fn commit_start(
         &self, _: &[(Arc<str>, i32)], _: Option<SystemTime>,

@@ -15,7 +15,7 @@ use rdkafka::client::Client;
 use rdkafka::error::RDKafkaErrorCode;
 
 use super::context::Context;
-use super::types::{Group, Rights, Settings, Topic};
+use super::types::{Group, ResourceConfig, Rights, Topic};
 
 const REQUEST_TIMEOUT_MS: i32 = 10_000;
 
@@ -158,7 +158,7 @@ pub(super) fn settings(
     client: &Client<Context>,
     kind: Resource,
     name: &str,
-) -> anyhow::Result<Settings> {
+) -> anyhow::Result<ResourceConfig> {
     let name = CString::new(name)?;
     anyhow::ensure!(!name.is_empty(), "no name");
     let kind = match kind {
@@ -183,7 +183,7 @@ pub(super) fn settings(
         let pair = |entry| {
             (text(c::rd_kafka_ConfigEntry_name(entry)), text(c::rd_kafka_ConfigEntry_value(entry)))
         };
-        Ok(Settings(entries.map(pair).collect()))
+        Ok(ResourceConfig(entries.map(pair).collect()))
     }
 }
 

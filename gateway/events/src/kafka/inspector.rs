@@ -12,7 +12,7 @@ use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use super::admin::{self, Resource};
 use super::config;
 use super::context::Context;
-use super::types::{Group, Offsets, Settings, Topic};
+use super::types::{Group, Offsets, ResourceConfig, Topic};
 use crate::settings::{Kafka, Subscription};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -91,12 +91,12 @@ impl Inspector {
         }
     }
 
-    pub(crate) fn topic_settings(&self, name: &str) -> Settings {
+    pub(crate) fn topic_settings(&self, name: &str) -> ResourceConfig {
         admin::settings(self.client(), Resource::Topic, name).unwrap_or_default()
     }
 
     /// The settings of one of the brokers.
-    pub(crate) fn broker_settings(&self) -> Settings {
+    pub(crate) fn broker_settings(&self) -> ResourceConfig {
         admin::settings(self.client(), Resource::Broker, &self.broker.to_string())
             .unwrap_or_default()
     }

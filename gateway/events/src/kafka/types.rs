@@ -96,9 +96,9 @@ pub(crate) struct Offsets {
 
 /// The settings of a topic or a broker. Empty if the user may not read them.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Settings(pub(crate) HashMap<String, String>);
+pub(crate) struct ResourceConfig(pub(crate) HashMap<String, String>);
 
-impl Settings {
+impl ResourceConfig {
     pub(crate) fn get<T: std::str::FromStr>(&self, name: &str) -> Option<T> {
         self.0.get(name)?.parse().ok()
     }

@@ -29,13 +29,13 @@ pub(super) enum ChainReport {
 }
 
 /// What all chains of a relay share.
-pub(super) struct Target {
+pub(super) struct ChainContext {
     sender: Sender,
     blame: Blame,
     contact: Contact,
 }
 
-impl Target {
+impl ChainContext {
     pub(super) fn new(relay: &Relay, contact: Contact) -> anyhow::Result<Arc<Self>> {
         let sender = Sender::new(&relay.destination, &relay.outgoing, LEARNING_TIME)?;
         Ok(Arc::new(Self { sender, blame: Blame::default(), contact }))
@@ -76,7 +76,7 @@ pub(super) fn chains(rows: Vec<Row>) -> Vec<Vec<Row>> {
 /// Sends the rows in order. If one must be retried, the rest are postponed, so that the order
 /// holds.
 pub(super) async fn send(
-    target: Arc<Target>,
+    context: Arc<ChainContext>,
     rows: Vec<Row>,
     deadline: Instant,
     reports: UnboundedSender<ChainReport>,
@@ -93,7 +93,7 @@ pub(super) async fn send(
         && let Some(mut row) = waiting.pop_front()
     {
         let decision = {
-            let mut sending = pin!(target.send(&mut row, deadline));
+            let mut sending = pin!(context.send(&mut row, deadline));
             match timeout_at(turn_ends, &mut sending).await {
                 Ok(decision) => decision,
                 Err(_) => {

@@ -31,8 +31,8 @@ pub(super) async fn inspect(
     }
     findings.refuse_unsafe()?;
     if relay.layout.columns.iter().any(|(_, name)| table.column(name).is_none()) {
-        let members = table.members(session).await?;
-        return Err(SchemaError(missing_columns(relay, &table, &members)).into());
+        let parts = table.parts(session).await?;
+        return Err(SchemaError(missing_columns(relay, &table, &parts)).into());
     }
     if let Some(text) = missing_labels(relay, &table) {
         return Err(SchemaError(text).into());

@@ -6,7 +6,7 @@
 
 use super::statements::names;
 use super::table::{column_definition, missing_indexes};
-use crate::database::catalog::{Member, Table};
+use crate::database::catalog::{Table, TablePart};
 use crate::settings::{Mapping, Relay};
 use crate::sql::{fill, literal, quoted};
 
@@ -26,7 +26,7 @@ enum History {
 }
 
 /// The message for a table that lacks columns. It ends with the SQL that adds them.
-pub(super) fn missing_columns(relay: &Relay, table: &Table, members: &[Member]) -> String {
+pub(super) fn missing_columns(relay: &Relay, table: &Table, parts: &[TablePart]) -> String {
     let layout = &relay.layout;
     let column = |usual: &str| table.column(layout.column(usual));
     let missing: Vec<&str> = layout
@@ -66,7 +66,7 @@ pub(super) fn missing_columns(relay: &Relay, table: &Table, members: &[Member]) 
         let add = "ALTER TABLE {table} ADD COLUMN {id} uuid NOT NULL DEFAULT gen_random_uuid();";
         lines.push(fill(add, &names(relay, table)));
     }
-    lines.extend(missing_indexes(layout, members));
+    lines.extend(missing_indexes(layout, parts));
     lines.join("\n")
 }
 

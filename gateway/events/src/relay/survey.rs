@@ -281,9 +281,9 @@ impl<'a> Survey<'a> {
     }
 
     async fn indexes(&mut self) -> Result<(), DatabaseError> {
-        let (members, id) = (self.table.members(self.session).await?, self.column("id"));
+        let (parts, id) = (self.table.parts(self.session).await?, self.column("id"));
         // A unique index of a partitioned table must also have the columns of its partition key.
-        let is_unique = members.iter().take(1).flat_map(|table| &table.indexes).any(|index| {
+        let is_unique = parts.iter().take(1).flat_map(|table| &table.indexes).any(|index| {
             let is_alone = index.columns.len() == 1 || self.table.is_partitioned;
             index.is_unique && is_alone && index.columns.contains(&id.name)
         });
@@ -293,7 +293,7 @@ impl<'a> Survey<'a> {
                 "no index makes {id} unique, and rows with one id count as one event",
             );
         }
-        let missing = missing_indexes(&self.relay.layout, &members);
+        let missing = missing_indexes(&self.relay.layout, &parts);
         if !missing.is_empty() {
             let text = "without these indexes, claims get slower as the table grows:";
             self.findings.add(Severity::Warning, format!("{text}\n{}", missing.join("\n")));

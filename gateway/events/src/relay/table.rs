@@ -1,6 +1,6 @@
 //! The definition of an outbox table, and the indexes that a relay needs.
 
-use crate::database::catalog::{Index, Member};
+use crate::database::catalog::{Index, TablePart};
 use crate::settings::Layout;
 use crate::sql::{literal, quoted};
 
@@ -105,18 +105,14 @@ pub(crate) fn definition(table: &str, layout: &Layout) -> String {
 
 /// The statements that add the missing indexes without blocking writes. PostgreSQL cannot do that
 /// for a partitioned table, so its partitions come first, and it then adopts their indexes.
-pub(super) fn missing_indexes(layout: &Layout, members: &[Member]) -> Vec<String> {
+pub(super) fn missing_indexes(layout: &Layout, parts: &[TablePart]) -> Vec<String> {
     let mut statements = Vec::new();
     for needed in needed_indexes(layout) {
         let lacks =
-            |member: &&Member| !member.indexes.iter().any(|own| needed.is_served_by(own, layout));
-        for member in members.iter().rev().filter(lacks) {
-            let how = if member.is_partitioned { "" } else { "CONCURRENTLY " };
-            statements.push(format!(
-                "CREATE INDEX {how}ON {} {};",
-                member.name,
-                needed.sql(layout)
-            ));
+            |part: &&TablePart| !part.indexes.iter().any(|own| needed.is_served_by(own, layout));
+        for part in parts.iter().rev().filter(lacks) {
+            let how = if part.is_partitioned { "" } else { "CONCURRENTLY " };
+            statements.push(format!("CREATE INDEX {how}ON {} {};", part.name, needed.sql(layout)));
         }
     }
     statements

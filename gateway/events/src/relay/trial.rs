@@ -44,14 +44,14 @@ enum Source<'a> {
 }
 
 /// Why a trial ended early.
-enum Failure {
+enum TrialError {
     NoRow(Option<DatabaseError>),
     /// The step, and what the table did.
     Refused(&'static str, String),
     Database(DatabaseError),
 }
 
-impl Failure {
+impl TrialError {
     fn of(step: &'static str) -> impl Fn(DatabaseError) -> Self {
         move |error| match error.is_permanent() {
             true => Self::Refused(step, error.to_string()),
@@ -81,10 +81,10 @@ pub(super) async fn trial(
     for source in &sources {
         match trial.outcomes(source).await {
             Ok(()) => return Ok(()),
-            Err(Failure::NoRow(error)) => why_not = error.or(why_not),
-            Err(Failure::Database(error)) if error.is_cancelled() => why_not = Some(error),
-            Err(Failure::Database(error)) => return Err(error),
-            Err(Failure::Refused(step, why)) => {
+            Err(TrialError::NoRow(error)) => why_not = error.or(why_not),
+            Err(TrialError::Database(error)) if error.is_cancelled() => why_not = Some(error),
+            Err(TrialError::Database(error)) => return Err(error),
+            Err(TrialError::Refused(step, why)) => {
                 let text = format!("a row of {name} cannot be {step}: {why}");
                 let is_vital = ["claimed", "marked as published"].contains(&step);
                 let severity = match source {
@@ -141,17 +141,17 @@ struct Trial<'a> {
 
 impl Trial<'_> {
     /// Tries each outcome in a transaction of its own.
-    async fn outcomes(&self, source: &Source<'_>) -> Result<(), Failure> {
+    async fn outcomes(&self, source: &Source<'_>) -> Result<(), TrialError> {
         for outcome in [RowOutcome::Done, RowOutcome::Failed(Duration::ZERO), RowOutcome::Dead] {
-            self.session.begin_probe().await.map_err(Failure::Database)?;
+            self.session.begin_probe().await.map_err(TrialError::Database)?;
             let tried = self.outcome(source, outcome).await;
-            self.session.roll_back().await.map_err(Failure::Database)?;
+            self.session.roll_back().await.map_err(TrialError::Database)?;
             tried?;
         }
         Ok(())
     }
 
-    async fn outcome(&self, source: &Source<'_>, outcome: RowOutcome) -> Result<(), Failure> {
+    async fn outcome(&self, source: &Source<'_>, outcome: RowOutcome) -> Result<(), TrialError> {
         let layout = &self.relay.layout;
         let key = self.claim(&self.pending_row(source).await?).await?;
         let (step, status) = match outcome {
@@ -163,18 +163,18 @@ impl Trial<'_> {
         let results = [RowResult { key, size: 0, outcome, reason }];
         let parameters = SettleParameters::new(&results);
         let settled = self.session.query(&self.statements.settle, &parameters.list()).await;
-        settled.map_err(Failure::of(step))?;
+        settled.map_err(TrialError::of(step))?;
         self.expect(&results[0].key, step, status).await?;
         if results[0].outcome == RowOutcome::Dead {
             let (ids, sql) = (vec![results[0].key.id.clone()], &self.statements.return_parked);
             let returned = self.session.query(sql, &[(&ids, Type::TEXT_ARRAY)]).await;
-            returned.map_err(Failure::of("brought back"))?;
+            returned.map_err(TrialError::of("brought back"))?;
         }
         Ok(())
     }
 
     /// The id of a pending row that this transaction has locked.
-    async fn pending_row(&self, source: &Source<'_>) -> Result<String, Failure> {
+    async fn pending_row(&self, source: &Source<'_>) -> Result<String, TrialError> {
         let rows = match source {
             Source::Borrowed(status) => {
                 self.session.query(&self.statements.fill(BORROW), &[(status, Type::TEXT)]).await
@@ -182,29 +182,37 @@ impl Trial<'_> {
             Source::Invented(insert) => self.session.query(insert, &[]).await,
         };
         match rows {
-            Ok(rows) => rows.first().and_then(|row| row.get(0)).ok_or(Failure::NoRow(None)),
-            Err(error) if error.is_permanent() => Err(Failure::NoRow(Some(error))),
-            Err(error) => Err(Failure::Database(error)),
+            Ok(rows) => rows.first().and_then(|row| row.get(0)).ok_or(TrialError::NoRow(None)),
+            Err(error) if error.is_permanent() => Err(TrialError::NoRow(Some(error))),
+            Err(error) => Err(TrialError::Database(error)),
         }
     }
 
-    async fn claim(&self, id: &str) -> Result<RowKey, Failure> {
+    async fn claim(&self, id: &str) -> Result<RowKey, TrialError> {
         let claim = format!("{:-<1$}", "trial", usize::from(CLAIM_LENGTH));
         let parameters = ClaimParameters::for_row(id, &claim);
         let rows = self.session.query(&self.statements.claim_one, &parameters.list()).await;
-        let rows = rows.map_err(Failure::of("claimed"))?;
+        let rows = rows.map_err(TrialError::of("claimed"))?;
         let Some(row) = Row::read_all(rows, &parameters.claim, &[], 0).pop() else {
-            return Err(Failure::Refused("claimed", "a trigger or a policy skips it".to_owned()));
+            return Err(TrialError::Refused(
+                "claimed",
+                "a trigger or a policy skips it".to_owned(),
+            ));
         };
         self.expect(&row.key, "claimed", &self.relay.layout.publishing).await?;
         Ok(row.key)
     }
 
     /// A finished row may also be gone: some tables move it to an archive.
-    async fn expect(&self, key: &RowKey, step: &'static str, status: &str) -> Result<(), Failure> {
+    async fn expect(
+        &self,
+        key: &RowKey,
+        step: &'static str,
+        status: &str,
+    ) -> Result<(), TrialError> {
         let (sql, layout) = (self.statements.fill(STATUS), &self.relay.layout);
         let rows = self.session.query(&sql, &[(&key.id, Type::TEXT), (&key.seq, Type::TEXT)]).await;
-        let rows = rows.map_err(Failure::of(step))?;
+        let rows = rows.map_err(TrialError::of(step))?;
         let is_finished = status == layout.published || status == layout.parked;
         let has_status = rows.iter().any(|row| row.get::<_, Option<&str>>(0) == Some(status));
         match has_status || (rows.is_empty() && is_finished) {
@@ -212,7 +220,7 @@ impl Trial<'_> {
             false => {
                 let why =
                     format!("a trigger or a policy keeps its status from becoming {status:?}");
-                Err(Failure::Refused(step, why))
+                Err(TrialError::Refused(step, why))
             }
         }
     }

@@ -150,7 +150,8 @@ impl Layout {
     /// The name of a required column in this table.
     pub(crate) fn column(&self, default: &str) -> &str {
         let found = self.columns.iter().find(|(usual, _)| *usual == default);
-        &found.expect("the code names only required columns").1
+        let (_, name) = found.expect("the code names only required columns");
+        name
     }
 
     pub(crate) fn statuses(&self) -> [&str; 4] {

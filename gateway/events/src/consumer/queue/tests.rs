@@ -8,7 +8,7 @@ pub(in crate::consumer) fn record(key: Option<&str>, offset: i64) -> Record {
     Record { topic: "t".into(), offset, key: key.map(Into::into), ..Record::default() }
 }
 
-fn offset((_, entry): &Work) -> i64 {
+fn offset(Work { entry, .. }: &Work) -> i64 {
     entry.ticket().offset
 }
 
@@ -31,7 +31,7 @@ fn failing_records_give_up_their_places_and_an_outage_is_only_probed() {
     let (mut queue, mut progress) = (RecordQueue::new(2, 1 << 20), Progress::default());
     (0..9).for_each(|offset| queue.take(record(None, offset), &mut progress));
     for _ in 0..2 {
-        let (ordering_key, _) = queue.begin().expect("a record");
+        let Work { ordering_key, .. } = queue.begin().expect("a record");
         queue.suspend(ordering_key);
     }
     assert!(queue.begin().is_none(), "everything has failed");
@@ -52,19 +52,19 @@ proptest! {
         loop {
             queue.make_gaps(&mut progress);
             match queue.begin() {
-                Some((key, Entry::Gap(gap))) => {
+                Some(Work { ordering_key, entry: Entry::Gap(gap) }) => {
                     let range = topic[gap.ticket.offset as usize..=gap.last as usize].iter().take(batch);
                     let next = gap.ticket.offset + range.len() as i64;
                     let records = range.filter(|record| record.key == gap.key).cloned().collect();
-                    queue.fill((key, gap), records, next, &mut progress);
+                    queue.fill(ordering_key, gap, records, next, &mut progress);
                 }
                 Some(work) if is_failing && keys.as_bytes()[offset(&work) as usize] == b'a' => {
-                    queue.suspend(work.0);
+                    queue.suspend(work.ordering_key);
                     failed = Some(work);
                 }
                 Some(work) => {
                     delivered.push(offset(&work));
-                    progress.finish(work.1.ticket());
+                    progress.finish(work.entry.ticket());
                     queue.end(work);
                 }
                 None => match (unread.next(), failed.take()) {
