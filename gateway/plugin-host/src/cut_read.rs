@@ -62,7 +62,8 @@ mod tests {
     fn only_bytes_that_were_asked_for_and_never_read_are_missed() {
         const ALL: u64 = u32::MAX as u64;
         // One call returns at most 10 bytes here.
-        let cases: [(usize, &[(u64, u64)], bool); 9] = [
+        type OffsetAndLength = (u64, u64);
+        let cases: [(usize, &[OffsetAndLength], bool); 9] = [
             (10, &[(0, ALL)], false),
             (11, &[(0, ALL)], true),
             (25, &[(0, 10)], false),
