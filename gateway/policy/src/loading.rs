@@ -1,12 +1,12 @@
 //! Reads policies from files or from options, and watches the files.
 
-pub(crate) mod admin_api;
+pub(crate) mod admin;
 pub(crate) mod loader;
 pub(crate) mod quick;
 pub(crate) mod store_section;
 pub(crate) mod watch;
 
-pub use self::admin_api::{AdminApi, admin_address, admin_api};
+pub use self::admin::{AdminApi, admin_address, admin_api};
 pub use self::loader::{LoadedConfig, Source, load, load_policy_set};
 pub use self::quick::{Quick, QuickLimits, quick};
 pub use self::store_section::store_section;
