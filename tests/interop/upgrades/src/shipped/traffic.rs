@@ -103,7 +103,11 @@ impl Application {
             }
             "anthropic" | "openai" | "outbound" => {
                 let plain = self.post("/v1/messages", "{}");
-                let for_account = of_caller("/v1/messages").key("of-an-account").json("{}");
+                let mut for_account = of_caller("/v1/messages").key("of-an-account").json("{}");
+                if name.ends_with(WITH_JWT) {
+                    let token = format!("Bearer {}", self.token);
+                    for_account = for_account.header("Authorization", token);
+                }
                 let for_account =
                     ACCOUNTS.iter().fold(for_account, |call, name| call.header(name, "one"));
                 return vec![plain, for_account];
