@@ -113,6 +113,7 @@ impl GatewayClient {
             Certainty::Unchanged => {}
         }
         if matches!(verdict, Verdict::Unguarded(_)) {
+            doubt.raise(timing.now);
             doubt.require_check();
         }
         verdict

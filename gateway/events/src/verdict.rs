@@ -35,7 +35,7 @@ pub(crate) enum Verdict {
     Misconfigured(String),
     /// The job's client has given up. Only a new one can deliver events.
     Fatal(String),
-    /// It got a success that the gateway has not confirmed. If it has run, it would run again.
+    /// It has reached the API without a guard, or got a success that the gateway has not confirmed. If it has run, it would run again.
     Unguarded(String),
 }
 
@@ -112,8 +112,16 @@ pub(crate) fn verdict(
     if status == StatusCode::FORBIDDEN || has_no_route || is_too_large {
         return Verdict::Suspect(describe());
     }
-    // A success without an outcome can also come from an API behind an unguarded route, where each
-    // retry would run. So it counts as a proxy's only if it is a web page, and the API sends none.
+    let may_have_run_unguarded = match text("idempotency-status") {
+        Some("passed") => !status.is_client_error() || status == StatusCode::REQUEST_TIMEOUT,
+        Some("pass-failed") => retry != Some("same-key"),
+        Some(_) | None => false,
+    };
+    if may_have_run_unguarded {
+        return Verdict::Unguarded(not_guarded());
+    }
+    // A gateway up to 0.5.0 does not mark an unguarded route, where each retry would run. So a success without an
+    // outcome counts as a proxy's only if it is a web page, and the API sends none.
     let is_from_proxy = status.is_server_error()
         || matches!(status.as_u16(), 408 | 429)
         || is_page(status, headers) && route.has_no_pages;
@@ -123,8 +131,8 @@ pub(crate) fn verdict(
         None if retry.is_some() && !route.is_fixed => Verdict::Suspect(describe()),
         None if retry.is_none() && is_from_proxy => {
             let reason = format!(
-                "the response {} is not from a guarded route of the gateway. Either a proxy has sent it, or the \
-                 route has lost its guard and each retry runs again",
+                "the response {} is not from a guarded route of the gateway. A proxy has probably sent it. With a \
+                 gateway up to 0.5.0, the route may also have lost its guard, and each retry then runs again",
                 status.as_str()
             );
             Verdict::Unreachable(after, reason)
@@ -218,6 +226,10 @@ mod tests {
             (400, "invalid", "new-key", Some("key-missing"), "stop"),
             (201, "", "", None, "unguarded"),
             (200, "passed", "", None, "unguarded"),
+            (500, "passed", "", None, "unguarded"),
+            (404, "passed", "", None, "stop"),
+            (504, "pass-failed", "never", Some("upstream-failed"), "unguarded"),
+            (502, "pass-failed", "same-key", Some("upstream-failed"), "busy"),
             (404, "", "", None, "stop"),
             (500, "", "", None, "unreachable"),
             (503, "", "", None, "unreachable"),

@@ -60,6 +60,7 @@ use self::request::contract::ContractRequest;
 use self::request::reply::Reply;
 use self::route::Routing;
 use crate::base::failpoint::{Step, reached};
+use crate::base::headers::WANT_STATUS;
 use crate::base::problem::Problem;
 use crate::telemetry::metrics::TimedStep;
 
@@ -70,6 +71,7 @@ pub(crate) async fn exchange(gateway: Arc<Gateway>, request: Request<Body>) -> R
     let cors = CorsRequest::of(&request);
     let client = ClientKind::of(request.headers());
     let hop = answer::settle::Hop::of(request.headers());
+    let wants_status = request.headers().contains_key(WANT_STATUS);
     let mut contract = None;
     let served = AssertUnwindSafe(serve(Arc::clone(gateway), request, &completion, &mut contract));
     let served = served.catch_unwind().await;
@@ -80,6 +82,9 @@ pub(crate) async fn exchange(gateway: Arc<Gateway>, request: Request<Body>) -> R
         reply = Box::pin(present::present(gateway, route, client, reply)).await;
     }
     hop.mark(&mut reply);
+    if wants_status {
+        reply.mark_as_unguarded();
+    }
     if let Some(cors) = cors {
         let key_header = route.and_then(|route| route.guard.as_ref()?.forward_as.as_ref());
         reply = Box::pin(cors.allow(gateway, key_header, reply)).await;

@@ -13,6 +13,7 @@ use crate::outgoing::{Outgoing, TRACE_CONTEXT, is_reserved};
 use crate::settings::{Gateway, Route};
 
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+const WANT_STATUS: HeaderName = HeaderName::from_static("want-idempotency-status");
 const EVENT_ID: HeaderName = HeaderName::from_static("event-id");
 const EVENT_TYPE: HeaderName = HeaderName::from_static("event-type");
 /// What the HTTP binding of CloudEvents escapes in an attribute.
@@ -38,6 +39,8 @@ pub(super) fn request(
     let id = std::borrow::Cow::from(utf8_percent_encode(event.id, CONTROLS));
     insert(headers, IDEMPOTENCY_KEY, key.as_bytes())?;
     insert(headers, EVENT_ID, id.as_bytes())?;
+    // Otherwise the API's error on a route that has lost its guard looks like a proxy's, and would be retried.
+    headers.insert(WANT_STATUS, HeaderValue::from_static("1"));
     headers.insert(header::CONTENT_TYPE, outgoing.content_type.clone());
     if !event.event_type.is_empty() {
         insert(headers, EVENT_TYPE, event.event_type.as_bytes())?;

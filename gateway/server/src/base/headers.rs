@@ -18,6 +18,7 @@ headers! {
     KEY "idempotency-key" "request" "The key, on most routes. Sent upstream too, unless `forward_as` changes that.";
     X_KEY "x-idempotency-key" "request" "Removed with `Idempotency-Key` if `forward_as = false`.";
     STATUS "idempotency-status" "response" "The [outcome](#outcomes). Also read from an upstream that is a gateway.";
+    WANT_STATUS "want-idempotency-status" "request" "With any value: also a route that is not guarded, or is in shadow mode, sends `Idempotency-Status`, as `passed` or `pass-failed`. A client can then tell such a response from that of a proxy.";
     EXPIRES "idempotency-expires" "response" "When the record expires, as an HTTP date.";
     REPLAYED "idempotent-replayed" "response" "`true` on a stored answer, also with the outcome `unknown`.";
     COMPLETED "idempotency-completed" "response" "With `replayed`: when the first execution finished, as an HTTP date.";

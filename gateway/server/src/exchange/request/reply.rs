@@ -89,6 +89,15 @@ impl Reply {
         Self { outcome, ..self }
     }
 
+    /// Sets `Idempotency-Status`, if the request has passed without a guard. That of an inner gateway stays.
+    pub(crate) fn mark_as_unguarded(&mut self) {
+        if self.is_shadow || matches!(self.outcome, Outcome::Passed | Outcome::PassFailed) {
+            let outcome = if self.is_own { Outcome::PassFailed } else { Outcome::Passed };
+            let status = HeaderValue::from_static(outcome.as_str());
+            self.response.headers_mut().entry(headers::STATUS).or_insert(status);
+        }
+    }
+
     /// Lets the protocol's plugin adapt an answer that the upstream may have made for an earlier request.
     pub(crate) fn adapted_by(mut self, plugin: Option<&ProtocolPlugin>) -> Self {
         if let Some(plugin) = plugin.filter(|plugin| plugin.adapts()) {

@@ -4,7 +4,7 @@ use oncegate_events_tests::shop::{CHARGES, configuration, write};
 use oncegate_events_tests::{Broker, EventsProcess, Ingress};
 use oncegate_test_support::process::Signal;
 use oncegate_test_support::wait::until;
-use oncegate_test_support::{Gate, Gateway, Policy, Reply, Route, Store, StoreKind};
+use oncegate_test_support::{Gate, Gateway, Policy, Reply, Request, Route, Store, StoreKind};
 
 use crate::health::until_ready;
 use crate::outbox::World;
@@ -46,6 +46,28 @@ async fn a_success_of_an_unguarded_route_is_neither_finished_nor_repeated() {
         .until_count("outbox_event WHERE status = 'PARKED' AND last_error ~ '^check your API'", 1)
         .await;
     assert_eq!(world.bodies(), ["1"]);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: make events-test"]
+async fn an_error_of_an_api_whose_route_has_lost_its_guard_is_not_repeated() {
+    let world = World::start().await;
+    let mut relay = world.relay("").await;
+    world.until_status(&write(&world.outbox, "a", "1").await, "PUBLISHED").await;
+    let open = Route::open("charge", &["POST"], CHARGES);
+    let shadow = Route::guarded("charge", CHARGES).set("mode", "\"shadow\"");
+    world.shop.payments.always(|_| Reply::status(500));
+    for (parked, route) in [(1, shadow), (2, open)] {
+        world.gateway.write(Policy::with(&world.shop.payments).route(route));
+        let reload = Request::post("/reload").json(r#"{"by":"operator"}"#);
+        assert_eq!(world.gateway.admin(&reload).await.status, 200);
+        write(&world.outbox, &parked.to_string(), "2").await;
+        assert_eq!(relay.exited().await.code(), Some(1));
+        let checked = "outbox_event WHERE status = 'PARKED' AND last_error ~ '^check your API'";
+        world.until_count(checked, parked).await;
+        relay = world.relay("").await;
+    }
+    assert_eq!(world.bodies(), ["1", "2", "2"]);
 }
 
 /// The API's own successes are web pages, so they look like a proxy's once the guard is gone. One relay
