@@ -2,7 +2,8 @@
 //! forgotten its key.
 //!
 //! The time is stored as a note at the start of the event's reason: in a row's `last_error`, or in a
-//! dead letter. So it survives a crash, operators can read it, and tables need no further column.
+//! dead letter. So it survives a crash, operators can read it, and tables need no further column. For a record that
+//! is not finished, a consumer stores it with the group's offset ([`crate::offset_note`]).
 
 use std::time::{Duration, SystemTime};
 

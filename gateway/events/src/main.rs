@@ -21,6 +21,7 @@ mod https;
 mod kafka;
 mod log_rate_limit;
 mod metrics;
+mod offset_note;
 mod outgoing;
 mod process;
 mod progress;

@@ -5,6 +5,9 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::time::SystemTime;
+
+use crate::offset_note::{Attempts, OffsetNote, TopicId};
 
 /// The first record of a partition that a group has not finished.
 #[derive(Clone, Debug)]
@@ -25,6 +28,7 @@ pub(crate) struct Position {
     pub(crate) next: i64,
     /// The leader epoch in which the partition has reached that offset.
     pub(crate) epoch: Option<i32>,
+    pub(crate) note: OffsetNote,
 }
 
 type TopicPartition = (Arc<str>, i32);
@@ -60,12 +64,15 @@ pub(crate) struct Partition {
     unfinished: BTreeMap<(i64, u64), Option<i64>>,
     /// The offset after everything that was read.
     read_to: Option<i64>,
-    /// The offset that was last given out to be committed.
-    committed: Option<i64>,
+    /// The offset that was last given out to be committed, and its note.
+    committed: Option<(i64, OffsetNote)>,
+    /// The topic that its offsets belong to.
+    topic_id: Option<TopicId>,
+    attempts: Attempts,
     /// Each leader epoch that was read, by its first offset.
     epochs: BTreeMap<i64, Option<i32>>,
     /// The committed position at which reading began, until the first record arrives.
-    pub(crate) unverified_start: Option<Position>,
+    unverified_start: Option<Position>,
     /// Whether the group had no offset when the partition was assigned.
     pub(crate) lacks_offset: bool,
     /// Whether its topic was created again, so that what was read says nothing about its records.
@@ -73,6 +80,13 @@ pub(crate) struct Partition {
 }
 
 impl Partition {
+    /// Continues from the position that a previous owner has committed.
+    pub(crate) fn start_at(&mut self, start: Position) {
+        (self.topic_id, self.attempts) =
+            (start.note.topic.clone(), Attempts::after(start.note.sent));
+        self.unverified_start = Some(start);
+    }
+
     /// All records before this offset are finished.
     fn finished(&self) -> Option<i64> {
         if self.is_rewound {
@@ -139,6 +153,27 @@ impl Progress {
         let own = self.partitions.get_mut(&(beginning.topic, beginning.partition));
         if let Some(own) = own.filter(|own| own.lacks_offset) {
             own.read_to.get_or_insert(beginning.next);
+        }
+    }
+
+    /// Notes the present id of a topic. Returns whether the offsets of one of its partitions are those of an earlier
+    /// topic with that name.
+    pub(crate) fn identify(&mut self, topic: &str, id: &TopicId) -> bool {
+        let mut is_replaced = false;
+        for (_, own) in self.partitions.iter_mut().filter(|((name, _), _)| **name == *topic) {
+            is_replaced |= own.topic_id.replace(id.clone()).is_some_and(|it| id.replaces(&it));
+        }
+        is_replaced
+    }
+
+    /// Notes that an attempt begins. Returns since when a previous owner may have run the record.
+    pub(crate) fn begin_attempt(&mut self, ticket: &Ticket, now: SystemTime) -> Option<SystemTime> {
+        self.partition_of(ticket)?.attempts.begin(ticket.offset, now)
+    }
+
+    pub(crate) fn end_attempt(&mut self, ticket: &Ticket, may_have_run: bool) {
+        if let Some(own) = self.partition_of(ticket) {
+            own.attempts.end(ticket.offset, may_have_run);
         }
     }
 
@@ -215,16 +250,22 @@ impl Progress {
         self.pending.retain(|one| *one.topic != *topic || one.partition != partition);
     }
 
-    /// The positions that have advanced since the last call.
+    /// The positions that have advanced since the last call, or have another note.
     pub(crate) fn take_finished(&mut self) -> Vec<Position> {
         let moved = self.partitions.iter_mut().filter_map(|((topic, partition), own)| {
-            let next = own.finished().filter(|next| own.committed != Some(*next))?;
-            own.committed = Some(next);
+            let next = own.finished()?;
+            let sent = own.attempts.since_offset(next).filter(|_| !own.is_rewound);
+            let note = OffsetNote { topic: own.topic_id.clone(), sent };
+            if own.committed.as_ref().is_some_and(|(at, old)| *at == next && *old == note) {
+                return None;
+            }
+            own.committed = Some((next, note.clone()));
             Some(Position {
                 topic: Arc::clone(topic),
                 partition: *partition,
                 next,
                 epoch: own.epoch_at(next),
+                note,
             })
         });
         moved.collect()
@@ -276,7 +317,13 @@ mod tests {
     fn the_commit_passes_the_markers_of_transactions_but_no_unfinished_record() {
         let mut progress = Progress::default();
         let ticket = progress.take("t", 0, 5, None);
-        progress.reach(Position { topic: "t".into(), partition: 0, next: 7, epoch: None });
+        progress.reach(Position {
+            topic: "t".into(),
+            partition: 0,
+            next: 7,
+            epoch: None,
+            note: OffsetNote::default(),
+        });
         assert_eq!(committed(&mut progress), [(0, 5)]);
         progress.finish(&ticket);
         assert_eq!(committed(&mut progress), [(0, 7)]);
@@ -285,7 +332,13 @@ mod tests {
     }
 
     fn at(next: i64, epoch: i32) -> Position {
-        Position { topic: "t".into(), partition: 0, next, epoch: Some(epoch) }
+        Position {
+            topic: "t".into(),
+            partition: 0,
+            next,
+            epoch: Some(epoch),
+            note: OffsetNote::default(),
+        }
     }
 
     #[test]

@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use super::deliver::Delivery;
 use crate::kafka::{Inspector, Record, Scanner, Topic};
 use crate::metrics::{JobMetrics, Peer};
+use crate::offset_note::TopicId;
 use crate::progress::{PendingRecord, Progress};
 use crate::retention::DedupWindow;
 use crate::reused_offsets::ADVICE;
@@ -92,7 +93,8 @@ impl BrokerWatch {
         self.find_pending(owned)
     }
 
-    /// The client keeps its offset in a topic that was created again, and would skip the records before it.
+    /// The client keeps its offset in a topic that was created again, and would skip the records before it. So does
+    /// a consumer that starts at an offset which its predecessor has committed after that.
     fn compare_topic_ids(&mut self, owned: &[(Arc<str>, i32)]) -> anyhow::Result<()> {
         let named = self.consumer.topics.iter().filter(|own| matches!(own, Subscription::Topic(_)));
         let topics = named.map(Subscription::as_str).chain(owned.iter().map(|(topic, _)| &**topic));
@@ -102,9 +104,16 @@ impl BrokerWatch {
         }
         for topic in topics {
             let Topic::Found { id, .. } = self.scanner.topic(topic)? else { continue };
-            if id != [0, 0]
-                && self.topic_ids.insert(topic.to_owned(), id).is_some_and(|earlier| earlier != id)
-            {
+            if id == [0, 0] {
+                continue;
+            }
+            let has_changed =
+                self.topic_ids.insert(topic.to_owned(), id).is_some_and(|it| it != id);
+            let cluster = self.scanner.cluster_id();
+            let id = TopicId { cluster, id: format!("{:016x}{:016x}", id[0], id[1]) };
+            // One lock, so that no old offset is committed with the new id.
+            let mut progress = self.progress.lock();
+            if progress.identify(topic, &id) || has_changed {
                 let consumer = &self.consumer.name;
                 tracing::error!(
                     consumer,
@@ -116,7 +125,7 @@ impl BrokerWatch {
                     tracing::error!(consumer, topic, "{ADVICE}");
                 }
                 self.job.count_loss();
-                self.progress.lock().rewind(topic);
+                progress.rewind(topic);
                 self.stop.cancel();
             }
         }

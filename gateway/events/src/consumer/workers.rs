@@ -4,16 +4,18 @@
 
 use std::mem;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use super::deliver::{Delivery, Step};
+use super::effect::Effect;
 use super::flow::{FlowControl, ReadState};
-use super::queue::{Entry, Gap, OrderingKey, RecordQueue, Work};
+use super::queue::{Entry, Gap, OrderingKey, QueuedRecord, RecordQueue, Work};
 use super::reread::Rereader;
+use crate::doubt::Doubt;
 use crate::kafka::{ReadError, Record};
 use crate::metrics::{JobMetrics, Outcome};
 use crate::progress::Progress;
@@ -113,13 +115,28 @@ impl Workers {
         while let Some(Work { ordering_key, entry }) = next {
             match entry {
                 Entry::Record(mut queued) => {
-                    let step = self.delivery.step(&mut queued).await;
+                    let step = self.step(&mut queued).await;
                     self.end(Work { ordering_key, entry: Entry::Record(queued) }, step);
                 }
                 Entry::Gap(gap) => self.fill(ordering_key, gap).await,
             }
             next = self.next();
         }
+    }
+
+    /// One step, with a note of whether the record may have run. An outbox needs none: its database remembers that.
+    async fn step(&self, queued: &mut QueuedRecord) -> Step {
+        if matches!(self.delivery.effect, Effect::Outbox(_)) {
+            return self.delivery.step(queued).await;
+        }
+        let inherited = self.progress().begin_attempt(&queued.ticket, SystemTime::now());
+        if let Some(since) = inherited.filter(|_| queued.failures == 0) {
+            queued.doubt.raise(since);
+        }
+        let step = self.delivery.step(queued).await;
+        let may_have_run = matches!(step, Step::Done) || queued.doubt != Doubt::default();
+        self.progress().end_attempt(&queued.ticket, may_have_run);
+        step
     }
 
     /// The next entry for a worker that has finished one.

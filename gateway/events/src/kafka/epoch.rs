@@ -9,6 +9,7 @@ use rdkafka::bindings as c;
 use rdkafka::message::BorrowedMessage;
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
+use crate::offset_note::OffsetNote;
 use crate::progress::Position;
 
 fn known(epoch: i32) -> Option<i32> {
@@ -33,6 +34,7 @@ pub(super) fn positions(list: &TopicPartitionList) -> Vec<Position> {
             partition: one.partition(),
             next,
             epoch: known(epoch),
+            note: OffsetNote::parse(one.metadata()),
         })
     });
     positions.collect()
@@ -42,10 +44,10 @@ pub(super) fn positions(list: &TopicPartitionList) -> Vec<Position> {
 pub(super) fn list(positions: &[Position]) -> TopicPartitionList {
     let mut list = TopicPartitionList::new();
     for (index, position) in positions.iter().enumerate() {
+        let mut element = list.add_partition(&position.topic, position.partition);
         // Only a negative offset could fail.
-        let _ = list
-            .add_partition(&position.topic, position.partition)
-            .set_offset(Offset::Offset(position.next));
+        let _ = element.set_offset(Offset::Offset(position.next));
+        element.set_metadata(position.note.to_string());
         if let Some(epoch) = position.epoch {
             // SAFETY: the list has no other user, and has got one element for each position so far.
             unsafe {
@@ -61,8 +63,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_list_keeps_the_epoch_of_each_position() {
-        let position = |partition, epoch| Position { topic: "t".into(), partition, next: 7, epoch };
+    fn a_list_keeps_the_epoch_and_the_note_of_each_position() {
+        let note = || OffsetNote::parse("oncegate topic=c/1 sent=100,9");
+        let position = |partition, epoch| Position {
+            topic: "t".into(),
+            partition,
+            next: 7,
+            epoch,
+            note: note(),
+        };
         let expected = [position(0, Some(3)), position(1, None), position(2, Some(0))];
         assert_eq!(positions(&list(&expected)), expected);
     }

@@ -163,8 +163,7 @@ impl Member {
             own.lacks_offset = partition.offset() == Offset::Beginning;
         }
         for start in positions(partitions) {
-            let own = progress.own(Arc::clone(&start.topic), start.partition);
-            own.unverified_start = Some(start);
+            progress.own(Arc::clone(&start.topic), start.partition).start_at(start);
         }
         drop(progress);
         let assigned = match consumer.rebalance_protocol() {

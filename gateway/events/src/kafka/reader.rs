@@ -51,7 +51,13 @@ impl Reader {
             let message = message.map_err(|error| member.client.read_error(&error))?;
             let (topic, partition) = (self.name(message.topic()), message.partition());
             let (next, epoch) = (message.offset(), epoch::of_message(&message));
-            let place = Position { topic: Arc::clone(&topic), partition, next, epoch };
+            let place = Position {
+                topic: Arc::clone(&topic),
+                partition,
+                next,
+                epoch,
+                note: Default::default(),
+            };
             let start = member.progress.lock().fetched(place);
             match start {
                 Some(start) => self.verify(start)?,

@@ -56,6 +56,11 @@ impl Scanner {
             .map_err(|error| anyhow::anyhow!(self.consumer.context().explain(error)))
     }
 
+    /// Ask after another request has succeeded. The client then has it, unless the broker sends none.
+    pub(crate) fn cluster_id(&self) -> String {
+        self.consumer.client().fetch_cluster_id(REQUEST_TIMEOUT).unwrap_or_default()
+    }
+
     /// The offset of the oldest record of each partition, or of its first one if it is empty.
     pub(crate) fn beginnings(
         &self,

@@ -225,10 +225,21 @@ impl Broker {
         partition: usize,
         offset: usize,
     ) -> bool {
+        self.try_commit(group, (topic, partition), offset, "")
+    }
+
+    /// The same, with metadata for the offset.
+    pub fn try_commit(
+        &self,
+        group: &str,
+        (topic, partition): (&str, usize),
+        offset: usize,
+        metadata: &str,
+    ) -> bool {
         // OffsetCommit, without a generation, a member or a retention.
         let request = Request::new(8, 2).text(group).short(-1).short(-1).text("").long(-1);
         let request = request.int(1).text(topic).int(1).int(partition);
-        let request = request.long(offset.try_into().expect("a small number")).text("");
+        let request = request.long(offset.try_into().expect("a small number")).text(metadata);
         request.ask(self.address, 14 + topic.len()) == [0, 0]
     }
 
@@ -237,6 +248,14 @@ impl Broker {
         // OffsetFetch.
         let request = Request::new(9, 1).text(group).int(1).text(topic).int(1).int(partition);
         i64::from_be_bytes(request.ask(self.address, 14 + topic.len()))
+    }
+
+    /// The metadata of that offset, in partition 0.
+    pub fn committed_metadata(&self, group: &str, topic: &str) -> String {
+        let request = Request::new(9, 1).text(group).int(1).text(topic).int(1).int(0);
+        let response = request.response(self.address);
+        // It follows the offset and its own length, and only an error code comes after it.
+        String::from_utf8_lossy(&response[24 + topic.len()..response.len() - 2]).into_owned()
     }
 
     /// Leaves all users of a secured broker only one right on a topic or a group: `Read`, `Write` or

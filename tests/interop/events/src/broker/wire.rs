@@ -40,6 +40,11 @@ impl Request {
 
     /// The `N` bytes at this position of the response's body.
     pub(super) fn ask<const N: usize>(&self, broker: SocketAddr, at: usize) -> [u8; N] {
+        *self.response(broker)[at..].first_chunk().expect("a whole response")
+    }
+
+    /// The body of the response.
+    pub(super) fn response(&self, broker: SocketAddr) -> Vec<u8> {
         let exchange = || -> std::io::Result<Vec<u8>> {
             let mut stream = TcpStream::connect(broker)?;
             stream.write_all(&[Self(Vec::new()).int(self.0.len()).0, self.0.clone()].concat())?;
@@ -50,7 +55,6 @@ impl Request {
             Ok(response)
         };
         // The body follows the correlation id.
-        let response = exchange().expect("the broker answers");
-        *response[4 + at..].first_chunk().expect("a whole response")
+        exchange().expect("the broker answers").split_off(4)
     }
 }

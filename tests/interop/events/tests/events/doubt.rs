@@ -63,6 +63,37 @@ async fn an_unknown_outcome_is_set_aside_before_the_gateway_forgets_it() {
     );
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Kafka and PostgreSQL: make events-test"]
+async fn a_consumer_that_starts_after_the_retention_sets_aside_what_its_predecessor_has_sent() {
+    let (world, broker) = (forgetful_world().await, Broker::start().await);
+    broker.create("orders", 1);
+    broker.create("orders.dead-letters", 1);
+    let policy = Route::guarded("charge", CHARGES).set("retention", "\"5s\"");
+    let policy = Policy::with(&world.shop.payments).route(policy).to_string();
+    let configuration = world.configuration(&format!(
+        "[kafka]\nbrokers = [{:?}]\n[consumer.billing]\ntopics = [\"orders\"]\npath = {CHARGES:?}",
+        broker.address()
+    ));
+    let policy = format!("[gateway]\npolicy = {:?}", world.server.file("policy.toml", &policy));
+    let configuration = configuration.replace("[gateway]", &policy);
+    let first = EventsProcess::start(&configuration).await;
+    broker.write("orders", "a", &["event-id=0".to_owned()], "0");
+    until("the attempt", async || (world.bodies().len() == 1).then_some(())).await;
+    first.stop().await;
+    let is_forgotten = async || world.gateway.unknown_keys().await.is_empty().then_some(());
+    until("the gateway to forget the key", is_forgotten).await;
+
+    broker.write("orders", "b", &["event-id=1".to_owned()], "1");
+    let second = EventsProcess::start(&configuration).await;
+    until("the dead letter and the new event", async || {
+        let is_set_aside = second.log().contains("dead letter: check your API");
+        (is_set_aside && world.bodies().len() > 1).then_some(())
+    })
+    .await;
+    assert_eq!(world.bodies(), ["0", "1"]);
+}
+
 /// The route keeps keys for a day. An old row that has never been sent is not in doubt.
 #[tokio::test]
 #[ignore = "needs PostgreSQL: make events-test"]

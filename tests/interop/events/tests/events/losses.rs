@@ -28,6 +28,7 @@ async fn assert_stops_for_a_loss(world: &World, topic: &str) {
 async fn no_record_is_skipped_in_silence() {
     let mut world = World::start().await;
     a_topic_that_is_created_again_is_read_from_its_beginning(&world).await;
+    an_offset_of_an_earlier_topic_is_not_used_for_the_new_one(&world).await;
     the_first_records_of_a_partition_expire(&world).await;
     a_broker_loses_the_end_of_a_partition(&mut world).await;
 }
@@ -47,6 +48,25 @@ async fn a_topic_that_is_created_again_is_read_from_its_beginning(world: &World)
     })
     .await;
     until("all charges", async || (world.ids("again").len() == 7).then_some(())).await;
+}
+
+/// The test makes the last commit of a consumer that has stopped before it noticed the new topic.
+async fn an_offset_of_an_earlier_topic_is_not_used_for_the_new_one(world: &World) {
+    world.broker.create("late", 1);
+    write_events(world, "late", 0..2);
+    let first = consumer(world, "late").await;
+    world.until_committed("late", 2).await;
+    first.stop().await;
+    let metadata = world.broker.committed_metadata("late", "late");
+    world.broker.make_anew("late");
+    write_events(world, "late", 2..7);
+    assert!(world.broker.try_commit("late", ("late", 0), 2, &metadata));
+    let second = consumer(world, "late").await;
+    until("the loss", async || {
+        second.metric("oncegate_events_losses_total{task=\"billing\"}").await
+    })
+    .await;
+    until("all charges", async || (world.ids("late").len() == 7).then_some(())).await;
 }
 
 async fn the_first_records_of_a_partition_expire(world: &World) {
