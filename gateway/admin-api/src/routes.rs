@@ -121,7 +121,22 @@ pub struct GuardSettings {
 #[serde(untagged)]
 pub enum OverlapSetting {
     Named(String),
-    Until { until: Time, operation: String, key: Vec<String>, scope: String, fingerprint: String },
+    Until(OverlapTable),
+    Several(Vec<OverlapTable>),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[schemars(inline)]
+pub struct OverlapTable {
+    pub until: Time,
+    pub operation: String,
+    pub key: Vec<String>,
+    pub scope: String,
+    pub fingerprint: String,
+    // These are missing before 0.6.0.
+    pub only_forms: Option<bool>,
+    pub path: Option<String>,
+    pub retention: Option<String>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
@@ -156,4 +171,12 @@ pub struct StatusRanges {
 pub struct RouteException {
     pub setting: String,
     pub effect: String,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct KeyHistory {
+    /// The key rules of the policy that serves.
+    pub serving: serde_json::Map<String, serde_json::Value>,
+    /// Those that the store remembers, and that may still matter.
+    pub stored: Vec<serde_json::Value>,
 }

@@ -116,7 +116,12 @@ pub struct RouteStatus<Epoch = Value> {
     pub epoch: Option<Epoch>,
     /// Equal on gateways that find each other's records.
     pub epoch_digest: Option<String>,
+    /// The overlap of the latest change.
     pub overlap: Option<OverlapStatus>,
+    /// All overlaps that are in use, the oldest first.
+    // Missing before 0.6.0.
+    #[serde(default)]
+    pub overlaps: Vec<OverlapStatus>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]

@@ -20,10 +20,10 @@ pub const FILES_MAX: usize = 1_000;
 /// The maximum size of a file.
 pub const FILE_BYTES_MAX: u64 = 8 << 20;
 /// The largest file with an unknown ending that is read to see whether it is a policy.
-const INSPECTED_BYTES_MAX: u64 = 1 << 20;
+pub(crate) const INSPECTED_BYTES_MAX: u64 = 1 << 20;
 
 /// The endings with which people and tools keep a file out of use.
-const SET_ASIDE: &[&str] = &[
+pub(crate) const SET_ASIDE: &[&str] = &[
     "backup", "bak", "disabled", "dist", "example", "new", "off", "old", "orig", "sample", "save",
     "swp", "template", "tmp",
 ];

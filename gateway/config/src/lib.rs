@@ -29,6 +29,7 @@ mod reference_page;
 pub mod scalar;
 pub mod secret;
 pub mod size;
+mod subdirectories;
 pub mod table;
 pub mod terminal;
 pub mod time;

@@ -13,6 +13,7 @@ mod init;
 mod keys;
 mod load;
 mod openapi;
+mod overlap;
 mod promise;
 mod record;
 mod schema;
@@ -58,6 +59,9 @@ enum Command {
     /// Check policies and plugins and print the route table; exit code 2 when something is wrong.
     #[command(after_help = check::EXAMPLES)]
     Check(check::Check),
+    /// After a change that affects keys, edit the policy so that retries still find their records.
+    #[command(after_help = overlap::EXAMPLES)]
+    Overlap(overlap::Overlap),
     /// Print an OpenAPI document with the key header, answer headers and refusals of guarded routes.
     #[command(after_help = openapi::EXAMPLES)]
     Openapi(openapi::Openapi),
@@ -114,6 +118,7 @@ pub(crate) async fn run(arguments: Arguments) -> ExitCode {
         Command::Openapi(openapi) => openapi::run(openapi).await,
         Command::Serve(serve) => serve::run(serve).await,
         Command::Check(check) => check::run(check).await,
+        Command::Overlap(overlap) => overlap::run(overlap).await,
         Command::Schema => schema::run(),
         Command::Explain(explain) => explain::run(explain).await,
         Command::Demo(demo) => demo::run(demo).await,

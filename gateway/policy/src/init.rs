@@ -11,7 +11,6 @@ mod edit;
 mod key_header;
 mod neighbours;
 mod operations;
-mod overlap;
 mod receipts;
 mod recipe;
 mod routes;
@@ -21,7 +20,6 @@ pub use self::answers::{Api, Caller, Kind, SENDERS, Starter, parse_sender, parse
 pub use self::authenticator::{Issuer, UserCheck, Userinfo, is_jwt};
 pub use self::key_header::parse_key_header;
 pub use self::operations::Write;
-pub use self::overlap::ReplacedKeys;
 pub use self::receipts::ReceiptHandler;
 pub use self::recipe::{RECIPES, Recipe};
 pub use self::setup::{FirstPolicy, Setup, first_policy, has_policies, needs_caller};

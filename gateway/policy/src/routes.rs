@@ -11,6 +11,7 @@ pub(crate) mod probe;
 pub(crate) mod profile;
 pub(crate) mod resolve;
 pub(crate) mod template;
+pub(crate) mod written;
 
 pub use self::comparison::BodyComparison;
 pub use self::coverage::{Coverage, GuardedWrites, Handling, RouteOutline, parse_match};
@@ -18,7 +19,9 @@ pub use self::exceptions::Exception;
 pub use self::guard::{
     Guard, InFlight, MissingKey, Mode, OnPluginError, OnStoreError, record_lifetime,
 };
-pub use self::key_rule::{FingerprintRule, KeyRule, OldKeys, OldRuleUse, Overlap, ScopeSource};
+pub use self::key_rule::{
+    FingerprintRule, KeyRule, OVERLAPS_MAX, OldKeys, OldRuleUse, Overlap, ScopeSource,
+};
 pub use self::policy_set::{
     MatchedRoute, PolicySet, ResolvedPath, Route, guarded_for_other_method, ignored_variables,
     longest_record_lifetime,
@@ -30,3 +33,4 @@ pub use self::probe::{
 pub use self::profile::{ProfileFields, ProfileText, Profiled};
 pub use self::resolve::{Found, PathRefusal, Resolved};
 pub use self::template::{Piece, Template};
+pub use self::written::{Section, Written, WrittenTable};

@@ -52,7 +52,7 @@ fn open_routes() -> [(&'static str, MethodRouter<Arc<Gateway>>); 4] {
     ]
 }
 
-fn routes() -> [(&'static str, MethodRouter<Arc<Gateway>>); 21] {
+fn routes() -> [(&'static str, MethodRouter<Arc<Gateway>>); 22] {
     [
         ("/metrics", get(metrics)),
         ("/openapi.json", get(openapi::show)),
@@ -64,6 +64,7 @@ fn routes() -> [(&'static str, MethodRouter<Arc<Gateway>>); 21] {
         ("/decisions", get(decisions::list)),
         ("/activity", get(activity::show)),
         ("/routes", get(routes::list)),
+        ("/key-history", get(routes::key_history)),
         ("/ledger", get(ledger::show)),
         ("/shadow", get(ledger::shadow)),
         ("/unknown", get(unknown::show)),

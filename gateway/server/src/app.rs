@@ -26,7 +26,7 @@ use tokio_util::sync::CancellationToken;
 use self::background::SHUTDOWN_TIMEOUT;
 use self::last_store::find_store;
 use self::reload::{Reloader, WatchedFiles};
-pub use self::review::review_start;
+pub use self::review::{review_start, stored_key_history};
 pub use self::signals::{Interrupted, Signals, ask_to_stop};
 pub use self::store::open_side;
 use self::store::{NEW_STORE, OpenStore, sealed};
@@ -97,7 +97,7 @@ pub async fn start(
     gateway.drain_began = admin_port.closing.clone();
     let gateway = Arc::new(gateway);
     signals.interrupt(gateway.audit.check()).await?.context("admin.audit_log")?;
-    signals.interrupt(gateway.fleet.review(earlier)).await??;
+    signals.interrupt(gateway.fleet.review(earlier, policy)).await??;
     let (shared, takes_over) = (settings.listener.reuse_port, settings.listener.take_over);
     let stop = CancellationToken::new();
     let tls = settings.tls.clone().map(|files| Tls::start(files, stop.clone())).transpose()?;
@@ -120,7 +120,8 @@ pub async fn start(
         }
     }
     let address = tcp.local_addr()?;
-    let reloader = watched.map(|files| Reloader::new(&gateway, host, &settings, files));
+    let reloader =
+        watched.map(|files| Reloader::new(&gateway, host, &settings, files, admin_address));
     let sealing = SealingGate::new(switch, &settings.sealing);
     let activity = background::start(&gateway, reloader, sealing, &stop).await;
     let clients = client_listener(&gateway, &settings, tls, &stop, cores);

@@ -11,6 +11,7 @@ pub(crate) mod receipts;
 pub(crate) mod resolution;
 pub(crate) mod unknown;
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -54,8 +55,12 @@ impl Fleet {
     }
 
     /// Reads what the store knows about this start. The error says which keys the policies would lose.
-    pub(crate) async fn review(&self, earlier: EarlierKeys) -> Result<(), Problems> {
-        self.history.review_start(earlier).await?;
+    pub(crate) async fn review(
+        &self,
+        earlier: EarlierKeys,
+        policy: Option<&Path>,
+    ) -> Result<(), Problems> {
+        self.history.review_start(earlier, policy).await?;
         // After the review, which skips a store that is not ready, as one with a mark is.
         moving::watch::begin(&self.handle).await;
         Ok(())

@@ -32,7 +32,7 @@ pub use self::telemetry::decision::DecisionLine;
 /// What the gateway's own crates share. These names may change in any release.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::app::{open_side, review_start, start};
+    pub use crate::app::{open_side, review_start, start, stored_key_history};
     pub use crate::base::refusals;
     pub use crate::exchange::explain;
     pub use crate::rules::epoch;

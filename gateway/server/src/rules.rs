@@ -7,5 +7,6 @@ pub mod epoch;
 pub(crate) mod frozen;
 pub(crate) mod generation;
 pub(crate) mod kept_guards;
+pub(crate) mod new_auths;
 pub(crate) mod plugins;
 pub(crate) mod rollback_watch;

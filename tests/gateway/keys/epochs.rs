@@ -133,7 +133,7 @@ case!(on shared because "it needs two gateways",
             gateway.send(pay("before")).await.is_replay_of(&first);
             let status = gateway.status().await;
             let note = status["last_reload"]["notes"][0].to_string();
-            assert!(note.contains("what it said before counts until"), "{change:?}: {status}");
+            assert!(note.contains("earlier keys are found until"), "{change:?}: {status}");
             let old_route = still_old.status().await["routes"][0].take();
             let route = &status["routes"][0];
             assert_eq!(route["overlap"]["epoch_digest"], old_route["epoch_digest"], "{change:?}");
@@ -236,7 +236,7 @@ async fn a_waiting_caller_is_woken_across_the_reload() {
     }
 }
 
-/// The old policy stays in force, and the error suggests an overlap.
+/// The old policy stays in force, and the error names the command that writes an overlap.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fault_l3_a_change_without_an_overlap_is_refused_and_reported() {
     for change in CHANGES {
@@ -252,8 +252,8 @@ async fn fault_l3_a_change_without_an_overlap_is_refused_and_reported() {
         gateway.until_logged(reason).await;
         let status = gateway.status().await;
         let error = status["last_reload"]["error"].as_str().expect("a reason");
-        assert!(error.contains(former_settings(change).to_lowercase().as_str()), "{error}");
-        assert!(error.contains("overlap = \"none\""), "{error}");
+        assert!(error.contains(" changed") && error.contains("run: oncegate overlap "), "{error}");
+        assert!(error.split_whitespace().count() < 40, "{error}");
         let refused = gateway.metrics().await;
         assert!(refused.sum("oncegate_reloads_total", &[("result", "refused")]) >= 1);
         assert_eq!(gateway.generation().await, before, "the old policy serves");
@@ -272,7 +272,9 @@ async fn fault_l3_a_change_without_an_overlap_is_refused_and_reported() {
                 }
             ),
         );
-        gateway.reload_refused(plugins(&upstream).route(wrong), "is not what it said before").await;
+        gateway
+            .reload_refused(plugins(&upstream).route(wrong), "`overlap` does not cover that")
+            .await;
 
         let explicit = plugins(&upstream).route(changed(change).set("overlap", "\"none\""));
         gateway.reload(explicit).await;
@@ -300,12 +302,12 @@ async fn an_overlap_must_be_long_enough_alone_and_not_removed_early() {
     gateway.reload(overlapping(&upstream, Change::Scope, LONG)).await;
     let second = gateway.send(pay("during")).await;
     second.is_fresh(201);
-    gateway.reload_refused(new(&upstream, Change::Scope), "keep it until then").await;
+    gateway.reload_refused(new(&upstream, Change::Scope), "an earlier change runs until").await;
     let again = changed(Change::Scope)
         .set("fingerprint", "{ mode = \"json\" }")
         .set("overlap", &overlap(Change::Fingerprint, LONG));
     let again = plugins(&upstream).route(again);
-    gateway.reload_refused(again, "while the overlap of an earlier change runs").await;
+    gateway.reload_refused(again, "`overlap` no longer describes it").await;
 
     gateway.reload(old(&upstream)).await;
     gateway.send(pay("before")).await.is_replay_of(&first);

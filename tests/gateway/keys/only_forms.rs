@@ -27,7 +27,9 @@ async fn a_change_that_gives_requests_other_keys_is_refused_at_a_reload_and_at_a
         gateway.reload_refused(&changed, &format!("only_forms changed from {was}")).await;
         gateway.send(payment(KEY)).await.is_replay_of(first.is_fresh(201));
         let refusal = Launch::new(&store, &changed).refused().await;
-        assert!(refusal.log.contains(&format!("Keep only_forms = {was}")), "{}", refusal.log);
+        assert!(refusal.log.contains("would run again"), "{}", refusal.log);
+        gateway.reload_as_advised(&changed).await;
+        gateway.send(payment(KEY)).await.is_replay_of(&first);
     }
 }
 

@@ -195,7 +195,7 @@ async fn no_rollback_happens_that_would_forget_keys() {
         deployment.gateway.send(pays(1, "kept")).await.is_replay_of(&first);
         let status = deployment.gateway.status().await;
         let error = status["last_reload"]["error"].as_str().expect("a reason");
-        let explains = error.contains("overlap = { until = ") || error.contains("does not protect");
+        let explains = error.contains("would run again") || error.contains("does not protect");
         assert!(error.contains("plugin `new` failed") && explains, "{error}");
     }
 }

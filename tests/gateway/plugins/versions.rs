@@ -3,9 +3,11 @@
 use std::path::Path;
 use std::process::Command;
 
-use oncegate_test_support::gateway::binary;
+use oncegate_test_support::advice::follow;
+use oncegate_test_support::gateway::{Launch, binary};
 use oncegate_test_support::operator::{CommandOutput, run};
 use oncegate_test_support::policy::{OPERATION, PAYMENTS};
+use oncegate_test_support::wait::until;
 use oncegate_test_support::world::{KEY, payment};
 use oncegate_test_support::{Gateway, Policy, Route, Store, StoreKind, Upstream, guests};
 use serde_json::{Value, json};
@@ -78,7 +80,7 @@ async fn a_new_build_with_the_same_keys_takes_the_place_of_the_old_one() {
         let gateway = Gateway::start(&store, policy("old.wasm", "")).await;
         let first = gateway.send(payment(KEY)).await;
         first.is_fresh(201);
-        gateway.reload_refused(policy("new.wasm", ""), "`oncegate plugin compare` prints").await;
+        gateway.reload_refused(policy("new.wasm", ""), "the `component` of plugin").await;
         gateway.reload(policy("new.wasm", lines)).await;
         gateway.send(payment(KEY)).await.is_replay_of(&first);
 
@@ -137,7 +139,7 @@ async fn another_configuration_with_the_same_keys_needs_no_overlap() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_suggested_overlap_is_accepted_when_a_configuration_changes() {
+async fn the_config_of_an_own_plugin_is_not_stored_and_comes_from_the_old_file() {
     let versions = Versions::new();
     let (upstream, store) = (Upstream::start().await, Store::start(StoreKind::Embedded));
     let policy = |config| versions.policy(&upstream, "old.wasm", config, "");
@@ -146,18 +148,18 @@ async fn the_suggested_overlap_is_accepted_when_a_configuration_changes() {
     let first = gateway.send(sent()).await;
     first.is_fresh(201);
     let now = "{ header = \"X-Order\" }";
-    gateway.reload_refused(policy(now).route(route()), "run again").await;
-    let status = gateway.status().await;
-    let error = status["last_reload"]["error"].as_str().expect("a reason");
-    let (_, rest) = error.split_once("overlap = {").unwrap_or_else(|| panic!("{error}"));
-    let (overlap, rest) = rest.split_once('}').unwrap_or_else(|| panic!("{error}"));
-    let (_, rest) = rest.split_once("[plugin.").unwrap_or_else(|| panic!("{error}"));
-    let (name, _) = rest.split_once(']').unwrap_or_else(|| panic!("{error}"));
-    let old = versions.path().join("old.wasm").display().to_string();
-    let policy = policy(now)
-        .plugin(name, &old, CONFIG)
-        .route(route().set("overlap", &format!("{{{overlap}}}")));
-    gateway.reload(policy).await;
+    let old = versions.path().join("old.toml");
+    std::fs::write(&old, Launch::new(&store, policy(CONFIG).route(route())).document())
+        .expect("written");
+    assert!(!gateway.ask("/key-history").await.text().contains("Idempotency-Key"));
+
+    gateway.reload_refused(policy(now).route(route()), "the `config` of plugin").await;
+    let refusal = gateway.refusal_of_reload().await;
+    let lacking = follow(&refusal);
+    assert!(lacking.code == Some(2) && lacking.err.contains("--against PATH"), "{lacking:?}");
+    let (command, _) = refusal.rsplit_once(' ').expect("an argument");
+    assert_eq!(follow(&format!("{command} {}", old.display())).code, Some(0));
+    until("the overlap to serve", async || (gateway.generation().await > 1).then_some(())).await;
     gateway.send(sent()).await.is_replay_of(&first);
 }
 

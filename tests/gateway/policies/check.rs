@@ -258,7 +258,7 @@ fn check_against_says_what_a_change_means_for_earlier_keys() {
         "{out}"
     );
     assert!(err.contains(&format!("route `pay`: {changed}")), "{err}");
-    assert!(err.contains("scope = { header = \"x-api-key\" } }"), "{err}");
+    assert!(err.contains("run: oncegate overlap --config "), "{err}");
 
     let (code, out, err) = against(&file("none.toml", &format!("{scope}\noverlap = \"none\"")));
     assert_eq!(code, Some(0), "{out}{err}");
@@ -314,16 +314,19 @@ fn the_epoch_changes_only_with_what_decides_keys() {
         assert!(out.contains("  pay: unchanged\n"), "{what}: {out}");
     }
     for (other, what) in [
-        (changed("config = { }", "config = { header = \"X-Key\" }"), "key changed"),
+        (
+            changed("config = { }", "config = { header = \"X-Key\" }"),
+            "the `config` of plugin `key` changed",
+        ),
         (
             changed("builtin:header-key", "builtin:fingerprint")
                 .replace("config = { }", "config = { parts = [\"body\"] }"),
-            "key changed",
+            "the `component` of plugin `key` changed",
         ),
         (changed("[[route]]", "[store]\nnamespace = \"b\"\n[[route]]"), "namespace changed"),
         (
             changed("[[route]]", "[secrets]\nfingerprint = \"0123456789abcdef\"\n[[route]]"),
-            "secrets changed from none to fingerprint ",
+            "`secrets.fingerprint` or a secret of a plugin changed",
         ),
     ] {
         let out = against(other, secret);
@@ -359,5 +362,5 @@ async fn check_compares_with_a_running_gateway() {
     let other = oncegate_test_support::Policy::payments_with(&upstream, "fingerprint", fingerprint);
     let (code, out, err) = against(other).await;
     assert_eq!(code, Some(2), "{out}{err}");
-    assert!(err.contains("create-payment: fingerprint changed from raw, v1 to json, v1"), "{err}");
+    assert!(err.contains("create-payment: fingerprint changed from raw to json"), "{err}");
 }

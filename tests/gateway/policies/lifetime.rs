@@ -3,6 +3,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use oncegate_test_support::advice::with_overlaps;
 use oncegate_test_support::gateway::Launch;
 use oncegate_test_support::policy::PAYMENTS;
 use oncegate_test_support::world::{KEY, payment};
@@ -79,13 +80,11 @@ async fn the_advised_overlap_outlasts_every_record_and_is_accepted_without_a_war
     let policy = |route: Route| Policy::with(&upstream).route(route);
     let gateway = Gateway::start(&store, policy(route("old"))).await;
     let retried_briefly = route("new").set("client_retries_for", "\"1h\"");
-    gateway.reload_refused(policy(retried_briefly), "would run again").await;
-    let advised = time_after("until =", &last_reload(&gateway, "error").await);
-    assert_eq!(days_until(advised), 18);
-
-    gateway.reload(policy(renamed(advised))).await;
+    let written = gateway.reload_as_advised(policy(retried_briefly)).await;
+    // One day is for the roll-out.
+    assert_eq!(days_until(time_after("until", &written.out)), 19);
     let notes = last_reload(&gateway, "notes").await;
-    assert!(notes.contains("counts until") && !notes.contains(TOO_SHORT), "{notes}");
+    assert!(notes.contains("found until") && !notes.contains(TOO_SHORT), "{notes}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -110,9 +109,9 @@ async fn a_start_counts_with_the_longer_retention_of_an_earlier_policy() {
     };
     serve(&store, policy("old", "\"30d\"")).await;
     serve(&store, policy("old", "\"1d\"")).await;
-    let refusal = Launch::new(&store, policy("new", "\"1d\"")).refused().await;
-    // An unknown outcome is kept for at most 90 days, and then its answer for 30.
-    assert_eq!(days_until(time_after("until =", &refusal.log)), 120);
+    let edited = with_overlaps(&Launch::new(&store, policy("new", "\"1d\"")).document());
+    // An unknown outcome is kept for at most 90 days, and then its answer for 30. One day is for the roll-out.
+    assert_eq!(days_until(time_after("until =", &edited)), 121);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

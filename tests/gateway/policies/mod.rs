@@ -12,6 +12,7 @@ mod init_receipts;
 mod key_header;
 mod lifetime;
 mod openapi;
+mod overlaps;
 mod recipes;
 mod reload;
 mod removed_guards;

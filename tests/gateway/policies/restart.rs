@@ -3,6 +3,7 @@
 use std::process::Command;
 use std::time::{Duration, SystemTime};
 
+use oncegate_test_support::advice::with_overlaps;
 use oncegate_test_support::gateway::{Launch, binary};
 use oncegate_test_support::policy::{OPERATION, PAYMENTS};
 use oncegate_test_support::wait::until;
@@ -29,15 +30,8 @@ fn by_account(upstream: &Upstream, overlap: &str) -> Policy {
     Policy::with(upstream).route(route.set("overlap", overlap))
 }
 
-/// The overlap that a refusal suggests.
-fn suggested_overlap(printed: &str) -> &str {
-    let (_, rest) = printed.split_once("overlap = {").unwrap_or_else(|| panic!("{printed}"));
-    let end = rest.find("}; or").unwrap_or_else(|| panic!("{printed}"));
-    &rest[..end]
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restart_that_would_forget_keys_is_refused_and_suggests_an_overlap() {
+async fn a_restart_that_would_forget_keys_is_refused_and_names_the_command() {
     for kind in [StoreKind::Embedded, StoreKind::Redis] {
         let upstream = Upstream::start().await;
         let store = Store::start(kind);
@@ -48,20 +42,24 @@ async fn a_restart_that_would_forget_keys_is_refused_and_suggests_an_overlap() {
 
         let refusal = Launch::new(&store, scoped_by(&upstream, "X-Account")).refused().await;
         assert_eq!(refusal.code, Some(2), "{}", refusal.log);
-        assert!(
-            refusal.log.contains(RUNS_AGAIN) && refusal.log.contains(FORGET),
-            "{}",
-            refusal.log
-        );
-        let overlap = format!("{{ {} }}", suggested_overlap(&refusal.log));
+        let is_advised = refusal.log.contains("--against store");
+        assert!(refusal.log.contains(RUNS_AGAIN) && is_advised, "{}", refusal.log);
+        let edited =
+            with_overlaps(&Launch::new(&store, scoped_by(&upstream, "X-Account")).document());
+        let overlap =
+            edited.lines().find_map(|line| line.strip_prefix("overlap = ")).expect("a line");
         assert!(overlap.contains("scope = { header = \"x-tenant\" }"), "{overlap}");
 
-        let gateway = Gateway::start(&store, by_account(&upstream, &overlap)).await;
+        let gateway = Gateway::start(&store, by_account(&upstream, overlap)).await;
         gateway.send(pay("before")).await.is_replay_of(&first);
         assert!(gateway.terminate().await.success());
         // The overlap cannot be removed early. Going back to the former policy needs no overlap.
         let dropped = Launch::new(&store, scoped_by(&upstream, "X-Account")).refused().await;
-        assert!(dropped.log.contains("keep it until then"), "{}", dropped.log);
+        assert!(
+            dropped.log.contains("the overlap of an earlier change runs until"),
+            "{}",
+            dropped.log
+        );
         let gateway = Gateway::start(&store, scoped_by(&upstream, "X-Tenant")).await;
         gateway.send(pay("before")).await.is_replay_of(&first);
         assert_eq!(upstream.runs(), 1, "{kind:?}");
@@ -264,7 +262,7 @@ case!(on shared because "it needs two gateways",
         let with = with_secrets(&upstream, &format!("fingerprint = {FIRST:?}"));
         let refusal = Launch::new(&store, &with).refused().await;
         assert!(refusal.log.contains("`secrets.fingerprint_former`"), "{}", refusal.log);
-        assert!(refusal.log.contains("secrets changed from none to fingerprint"), "{}", refusal.log);
+        assert!(refusal.log.contains("`secrets.fingerprint` or a secret of a plugin changed"), "{}", refusal.log);
         let gateway = Launch::new(&store, &with).argument(FORGET).start().await;
         gateway.until_logged("another gateway on this store has").await;
     }
@@ -340,7 +338,10 @@ async fn an_overlap_can_be_removed_only_after_its_end() {
     gateway.send(pay("during")).await.is_fresh(201);
     assert!(gateway.terminate().await.success());
     let (code, printed) = check_against_store(&store, scoped_by(&upstream, "X-Account"));
-    assert!(code == Some(2) && printed.contains("keep it until then"), "{printed}");
+    assert!(
+        code == Some(2) && printed.contains("the overlap of an earlier change runs until"),
+        "{printed}"
+    );
     until("the overlap to end", async || {
         (check_against_store(&store, scoped_by(&upstream, "X-Account")).0 == Some(0)).then_some(())
     })

@@ -12,6 +12,7 @@
 //!
 //! **Count executions at the upstream.** Never rely on what the gateway reports about itself.
 
+pub mod advice;
 pub mod answer;
 pub mod certificates;
 pub mod findings;

@@ -88,6 +88,18 @@ pub(super) fn or_dash(value: &Option<impl Display>) -> String {
 }
 
 impl AdminClient {
+    /// With the token of the policy at `config`, and with its address unless one is given.
+    pub(super) fn at(config: &Path, address: Option<&str>) -> Self {
+        let (config, admin) = (Some(config.to_owned()), address.map(str::to_owned));
+        Self { config, admin, token_file: None, json: false }
+    }
+
+    pub(super) async fn is_listening(&self) -> bool {
+        let Ok((authority, _)) = self.target() else { return false };
+        let connecting = tokio::net::TcpStream::connect(authority);
+        tokio::time::timeout(TIMEOUT, connecting).await.is_ok_and(|stream| stream.is_ok())
+    }
+
     /// Prints the response: as JSON with `--json`, otherwise with `as_text`.
     pub(super) fn print(
         &self,

@@ -22,7 +22,7 @@ use super::load::load_all;
 /// Timeout for `GET /status` of a running gateway.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The value of `--against` that compares with the policy history in the store.
-const STORE: &str = "store";
+pub(super) const STORE: &str = "store";
 const STATUS_BYTES_MAX: usize = 16 << 20;
 
 /// The part of a gateway's `/status` that the comparison needs.
@@ -63,6 +63,7 @@ pub(super) async fn compare(
             writeln!(out, "  {}", line.text)?;
         }
         let review = epoch::review(&before, after, SystemTime::now());
+        let review = review.advising(&epoch::overlap_command(new, old));
         let other_store = other_store_note(&store, &settings.store);
         for note in review.accepted()?.into_iter().chain(other_store) {
             writeln!(out, "warning: {note}")?;
@@ -96,7 +97,12 @@ pub(super) async fn compare(
     }
     match refused.is_empty() {
         true => Ok(()),
-        false => Err(Failure::Invalid(refused.join("\n"))),
+        false => {
+            // A saved status has too little for an overlap.
+            let command = epoch::overlap_command(new, if is_url { old } else { STORE });
+            refused.push(format!("To keep the earlier keys, run: {command}"));
+            Err(Failure::Invalid(refused.join("\n")))
+        }
     }
 }
 
@@ -112,7 +118,7 @@ async fn compare_with_store(
         writeln!(out, "  the store remembers no policies")?;
         return Ok(());
     };
-    for note in review.accepted()? {
+    for note in review.advising(&epoch::overlap_command(new, STORE)).accepted()? {
         writeln!(out, "warning: {note}")?;
     }
     writeln!(out, "  a start forgets no key unseen")?;

@@ -1,5 +1,6 @@
 //! `oncegate init`: writes a first policy. What the options leave open is asked on a terminal.
 
+mod earlier_keys;
 mod next_steps;
 mod questions;
 mod user_check;
@@ -123,14 +124,16 @@ pub(super) fn run(init: &Init) -> Result<(), Failure> {
     let mut key = [0; 32];
     getrandom::fill(&mut key).map_err(|error| anyhow::anyhow!("no random numbers: {error}"))?;
     let key = base64::engine::general_purpose::STANDARD.encode(key);
-    let policy = first_policy(&starter, &setup, &key).map_err(Failure::Invalid)?;
+    let mut policy = first_policy(&starter, &setup, &key).map_err(Failure::Invalid)?;
+    let replaced = setup.replaced.as_deref().unwrap_or_default();
+    let keys = earlier_keys::carry(file, replaced, &mut policy.text);
     let mut out = output();
     if is_printed {
         return Ok(out.write_all(policy.text.as_bytes())?);
     }
     save(file, &policy.text, replaces, policy.has_secret)
         .with_context(|| format!("{} cannot be written", file.display()))?;
-    Ok(next_steps::print(&mut out, file, &starter, &policy)?)
+    Ok(next_steps::print(&mut out, file, &starter, &policy, &keys)?)
 }
 
 /// The text of the file that is replaced. One that cannot be read may hold a key, and is an error.

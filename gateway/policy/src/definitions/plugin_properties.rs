@@ -24,6 +24,19 @@ const WEBHOOK_HEADERS: &[&str] = &[
     "shopify-event-id",
 ];
 
+/// The settings of built-in plugins with which a request keeps its key, scope and fingerprint.
+const WITHOUT_EFFECT_ON_KEYS: &[&str] = &[
+    "retention_ms",
+    "max_bytes",
+    // What the upstream's response means.
+    "errors",
+    "retry_tool_errors",
+    "tasks_need_session",
+    // The form of the gateway's refusals.
+    "refusals",
+    "refusal_codes",
+];
+
 /// The properties of one plugin with one configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -38,6 +51,10 @@ pub struct PluginProperties {
     /// Whether it takes its key from a header, and reads no path parameter. This is part of epochs, so it never
     /// changes for a released plugin.
     pub reads_headers_alone: bool,
+    /// Whether its keys may depend on the names of the route's path parameters.
+    pub may_read_path_parameters: bool,
+    /// Its `config` without the settings that affect no key, if it has one of them.
+    pub key_config: Option<String>,
     /// Whether a route with `only_forms` need not call it for a request that is no form.
     pub is_skipped_without_form: bool,
     /// Whether it may add parts of the request to the scope.
@@ -104,6 +121,8 @@ impl PluginProperties {
         id_prefix: None,
         may_derive: true,
         reads_headers_alone: false,
+        may_read_path_parameters: true,
+        key_config: None,
         is_skipped_without_form: false,
         may_narrow_scope: true,
         has_endpoint_in_scope: false,
@@ -130,6 +149,9 @@ impl PluginProperties {
     pub fn of_builtin(name: &str, config_json: &str) -> Self {
         let config = Config::parse(config_json);
         let common = Self {
+            may_read_path_parameters: config.names_path_parameter(),
+            key_config: (WITHOUT_EFFECT_ON_KEYS.iter().any(|setting| config.has(setting)))
+                .then(|| config.json_without(WITHOUT_EFFECT_ON_KEYS)),
             may_narrow_scope: config.has_parts("scope"),
             compares_only_a_part: config.compares_only_a_part(),
             ..Self::UNKNOWN

@@ -110,7 +110,8 @@ table! {
         /// What must be equal in two requests with the same key.
         "fingerprint" => fingerprint: FingerprintDocument { default { "mode": "raw" }; },
         /// What becomes of earlier keys after a change of `operation`, `key`, `scope` or `fingerprint`:
-        /// they count until a moment, or are forgotten.
+        /// they count until a moment, or are forgotten. A list has one table for each change, the oldest
+        /// first. `oncegate overlap` writes this setting.
         "overlap" => overlap: OverlapField {
             see "[Overlap](../operations/changing.md#overlap)";
             example { "until": "2027-01-31T00:00:00Z", "scope": { "header": "X-Api-Key" } };
@@ -398,25 +399,28 @@ impl Read for ScopeField {
 pub(crate) enum OverlapField {
     /// `"none"`.
     None,
-    /// `{ until = …, … }`.
-    Until(Box<OverlapDocument>),
+    /// `{ until = …, … }`, or a list of them.
+    Until(Vec<At<OverlapDocument>>),
 }
 
 impl Read for OverlapField {
     fn read(node: &Node<'_>) -> Option<Self> {
         if matches!(node.value, Value::Dict(..)) {
-            return Some(Self::Until(Box::new(OverlapDocument::read(node)?)));
+            return Some(Self::Until(vec![At::read(node)?]));
+        }
+        if matches!(node.value, Value::Array(..)) {
+            return Some(Self::Until(List::read(node)?.items));
         }
         choice(node, &[("none", Self::None)], " or { until = \"2027-01-31T00:00:00Z\", … }")
     }
 
     fn form() -> Form {
-        Form::choice(&["none"]).or(OverlapDocument::form())
+        Form::choice(&["none"]).or(OverlapDocument::form()).or(OverlapDocument::form().list())
     }
 }
 
 table! {
-    /// `overlap = { … }` of a route: what it said before
+    /// `overlap = { … }` of a route: its settings before a change
     OverlapDocument {
         /// When the last retry of an earlier key may come, as text or as a TOML date.
         "until" => until: UtcTime {
@@ -428,8 +432,8 @@ table! {
             absent "unchanged";
             example "pay";
         },
-        /// The plugins before the change, by the names that they have today. Not with `on_unknown =
-        /// "retry"`, because the upstream knows an attempt by its key.
+        /// The plugins before the change, by the names that they have today. While this is set,
+        /// `on_unknown = "retry"` acts as `"hold"`, because the upstream knows an attempt by its key.
         "key" => key: List<At<String>> {
             absent "unchanged";
             example ["client-key-old"];
@@ -443,6 +447,24 @@ table! {
         "fingerprint" => fingerprint: FingerprintDocument {
             absent "unchanged";
             example { "mode": "raw" };
+        },
+        /// `only_forms` before the change.
+        "only_forms" => only_forms: bool {
+            absent "unchanged";
+            example true;
+        },
+        /// `match.path` before the change, if the plugins read its parameters and their names have changed.
+        /// The overlap then applies only to requests with such a path.
+        "path" => path: PathPattern {
+            absent "unchanged";
+            example "/orders/{order}";
+        },
+        /// `retention` before the change, for the records of this overlap. With it, a key that is made from
+        /// the content does not block an equal request for longer than it did before.
+        "retention" => retention: Duration {
+            absent "unchanged";
+            from "1s" to "90d";
+            example "10s";
         },
     }
 }

@@ -11,10 +11,9 @@ use toml_edit::{DocumentMut, Item};
 
 use super::answers::{Api, Starter};
 use super::authenticator::UserCheck;
-use super::overlap::ReplacedKeys;
+use super::edit;
 use super::receipts::{ReceiptHandler, parts_for};
 use super::routes::{self, Answers, Joined};
-use super::{edit, overlap};
 use crate::definitions::tenant::TenantField;
 use crate::loading::loader::{LoadedConfig, load_generated};
 
@@ -51,12 +50,10 @@ pub struct Setup {
 pub struct FirstPolicy {
     /// In TOML.
     pub text: String,
-    /// The policy as a gateway reads it, without the kept sections and overlaps.
+    /// The policy as a gateway reads it, without the kept sections.
     pub loaded: LoadedConfig,
     /// The sections that it has from the replaced file.
     pub kept: Vec<&'static str>,
-    /// What becomes of the keys of that file.
-    pub keys: ReplacedKeys,
     /// The URL of the store that it names.
     pub store: Option<String>,
     /// Whether the text may hold a key or a password.
@@ -113,11 +110,6 @@ pub fn first_policy(
     };
     // Without the kept sections: they may need an environment that only the gateway has.
     let loaded = validate(&[text.as_str(), &store, &sealing].concat())?;
-    let is_valid = |text: &str| validate(&[text, &store, &sealing].concat()).is_ok();
-    let keys = match &setup.replaced {
-        Some(replaced) => overlap::add(&mut text, &loaded.policy, replaced, is_valid),
-        None => ReplacedKeys::default(),
-    };
 
     let mut sections = kept_sections(setup.replaced.as_deref().unwrap_or_default())?;
     let kept: Vec<&str> = sections.iter().map(|(name, _)| *name).collect();
@@ -138,7 +130,7 @@ pub fn first_policy(
     for (name, section) in sections {
         text += &format!("\n{}", edit::text_of(name, section).trim_start());
     }
-    Ok(FirstPolicy { text: text + &sealing, loaded, kept, keys, store: store_url, has_secret })
+    Ok(FirstPolicy { text: text + &sealing, loaded, kept, store: store_url, has_secret })
 }
 
 pub(crate) fn join(starter: &Starter, setup: &Setup) -> Result<Joined, String> {

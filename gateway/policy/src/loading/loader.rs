@@ -7,7 +7,7 @@ use std::sync::Arc;
 use figment::value::{Dict, Value};
 use oncegate_config::error::{Place, Problems};
 use oncegate_config::files::{misnamed_files, parse, read_consistently, skipped_files};
-use oncegate_config::internal::misspelled_variables;
+use oncegate_config::internal::{files_in_subdirectories, misspelled_variables};
 use oncegate_config::layers::{Environment, SourceFile, layer};
 use oncegate_config::lookalike;
 use oncegate_config::reader::{Node, Read, Report};
@@ -19,6 +19,7 @@ use crate::matching::variants::Variants;
 use crate::process::settings::Settings;
 use crate::routes::policy_set::{PolicySet, Route, by_operation, files_of, properties_by_name};
 use crate::routes::resolve::Router;
+use crate::routes::written::{Section, Written, WrittenTable};
 use crate::validate::{self, Definitions, settings};
 use crate::values::edition::{self, Editions};
 
@@ -59,9 +60,17 @@ pub fn load_policy_set(path: &Path) -> Result<PolicySet, Problems> {
     without_settings(read_files(path, &report), report)
 }
 
-/// The same for a policy that is in no file.
-pub(crate) fn generated_policy_set(dict: Dict) -> Result<PolicySet, Problems> {
-    without_settings(Files::generated(dict), Report::default())
+/// The same for files that are parsed already.
+pub(super) fn parsed_policy_set(sources: Vec<SourceFile>) -> Result<PolicySet, Problems> {
+    without_settings(Files { sources, complete: true, watched: Vec::new() }, Report::default())
+}
+
+/// [`load`] for files that are parsed already.
+pub(super) fn load_parsed(
+    sources: Vec<SourceFile>,
+    env: &Environment,
+) -> Result<LoadedConfig, Problems> {
+    assemble(Files { sources, complete: true, watched: Vec::new() }, env, Report::default())
 }
 
 fn without_settings(files: Files, report: Report) -> Result<PolicySet, Problems> {
@@ -71,6 +80,7 @@ fn without_settings(files: Files, report: Report) -> Result<PolicySet, Problems>
     policy_set(
         validate::policy(documents, None, false, complete, &report),
         editions,
+        &sources,
         watched,
         report,
     )
@@ -118,6 +128,10 @@ fn read_files(path: &Path, report: &Report) -> Files {
         let note = "is not read, because its name does not end with .toml, .yaml or .yml: rename it (JSON is valid in a .yaml file), or add .off to keep it out of use";
         report.warn(&Place::in_file(&path.into(), ""), note);
     }
+    for path in files_in_subdirectories(path, &fields) {
+        let note = "is not read, because it is in a subdirectory: move it up into the policy directory, or add .off to its name to keep it out of use";
+        report.warn(&Place::in_file(&path.into(), ""), note);
+    }
     files
 }
 
@@ -145,7 +159,7 @@ fn assemble(files: Files, env: &Environment, report: Report) -> Result<LoadedCon
     let (settings, secrets) = settings::check(&layers, &report);
     let is_unsealed = settings.sealing.current.is_none();
     let checked = validate::policy(documents, secrets, is_unsealed, complete, &report);
-    let mut policy = policy_set(checked, editions, watched, report)?;
+    let mut policy = policy_set(checked, editions, &sources, watched, report)?;
     policy.warnings.extend(ignored_variables.iter().cloned());
     let policy = PolicySet { ignored_variables, ..policy };
     Ok(LoadedConfig { settings, policy })
@@ -154,6 +168,7 @@ fn assemble(files: Files, env: &Environment, report: Report) -> Result<LoadedCon
 fn policy_set(
     checked: Definitions,
     editions: Editions,
+    sources: &[SourceFile],
     mut watched: Vec<PathBuf>,
     report: Report,
 ) -> Result<PolicySet, Problems> {
@@ -180,10 +195,26 @@ fn policy_set(
         warnings,
         editions,
         files: watched,
+        written: Arc::new(written(sources)),
         ignored_variables: Vec::new(),
         router: Arc::new(Router { matcher, variants }),
         guarded,
     })
+}
+
+fn written(sources: &[SourceFile]) -> Written {
+    let mut tables = BTreeMap::new();
+    for SourceFile { place, dict } in sources {
+        for section in Section::ALL {
+            let named = dict.get(section.key()).and_then(Value::as_dict);
+            for (name, fields) in named.into_iter().flatten() {
+                let fields = serde_json::to_value(fields).unwrap_or_default();
+                let file = place.file().map(|file| file.to_path_buf()).unwrap_or_default();
+                tables.insert((section, name.clone()), WrittenTable { fields, file });
+            }
+        }
+    }
+    Written(tables)
 }
 
 fn read_documents(sources: &[SourceFile], report: &Report) -> Vec<FileDocument> {

@@ -120,7 +120,8 @@ impl Guard {
     pub(super) fn of(own: &OwnGuard) -> Option<Self> {
         let fingerprint = FingerprintRule::of(&own.fingerprint)?;
         let scope = ScopeSource::of(&own.scope);
-        Some(guard!(own => Self { scope, fingerprint, overlap: Overlap::of(&own.overlap)? }))
+        let overlap = Overlap::of(&own.overlap, own.only_forms)?;
+        Some(guard!(own => Self { scope, fingerprint, overlap }))
     }
 
     /// `loaded` has the settings for which this type has no field.
@@ -128,7 +129,7 @@ impl Guard {
         guard!(self => OwnGuard {
             scope: (&self.scope).into(),
             fingerprint: self.fingerprint.to_own(),
-            overlap: self.overlap.to_own(),
+            overlap: self.overlap.to_own(self.only_forms),
             scope_fallback: loaded.and_then(|guard| guard.scope_fallback.clone()),
             only_consecutive: loaded.is_some_and(|guard| guard.only_consecutive),
             keep_undelivered: loaded.and_then(|guard| guard.keep_undelivered),

@@ -120,11 +120,16 @@ impl FingerprintRule {
 }
 
 impl Overlap {
-    pub(super) fn of(overlap: &own::Overlap) -> Option<Self> {
+    /// `only_forms` is that of the route.
+    pub(super) fn of(overlap: &own::Overlap, only_forms: bool) -> Option<Self> {
         Some(match overlap {
             own::Overlap::Unsaid => Self::Unsaid,
             own::Overlap::Forget => Self::Forget,
-            own::Overlap::Until(old) => {
+            own::Overlap::Until(rules) => {
+                let [old] = rules.as_slice() else { return None };
+                if old.only_forms != only_forms || old.path.is_some() || old.retention.is_some() {
+                    return None;
+                }
                 let fingerprint = FingerprintRule::of(&old.fingerprint)?;
                 let scope = ScopeSource::of(&old.scope);
                 Self::Until(Box::new(old_keys!(old => OldKeys { scope, fingerprint })))
@@ -132,14 +137,16 @@ impl Overlap {
         })
     }
 
-    pub(super) fn to_own(&self) -> own::Overlap {
+    pub(super) fn to_own(&self, only_forms: bool) -> own::Overlap {
         match self {
             Self::Unsaid => own::Overlap::Unsaid,
             Self::Forget => own::Overlap::Forget,
             Self::Until(old) => {
                 let fingerprint = old.fingerprint.to_own();
                 let scope = (&old.scope).into();
-                own::Overlap::Until(Box::new(old_keys!(old => OwnOldKeys { scope, fingerprint })))
+                own::Overlap::Until(vec![old_keys!(old => OwnOldKeys {
+                    scope, fingerprint, only_forms, path: None, retention: None
+                })])
             }
         }
     }

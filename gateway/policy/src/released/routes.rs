@@ -206,7 +206,7 @@ impl Route {
     /// and then `now` is not called.
     pub fn old_keys(&self, now: impl FnOnce() -> SystemTime) -> Option<(&OldKeys, OldRuleUse)> {
         let Overlap::Until(old) = &self.guard.as_ref()?.overlap else { return None };
-        Some((old, own::Route::from(self).old_keys(now)?.1))
+        Some((old, own::Route::from(self).old_keys(now).next()?.1))
     }
 
     /// The settings of a guarded route that allow a second execution.

@@ -122,13 +122,10 @@ impl Guard {
         self.missing_scope.or_else(by_default) == Some(MissingKey::Forward)
     }
 
-    /// The names of the scope's authenticator and of the overlap's, where there are any.
+    /// The names of the scope's authenticator and of those of the overlaps, where there are any.
     pub fn auths(&self) -> impl Iterator<Item = &str> {
-        let old = match &self.overlap {
-            Overlap::Until(old) => Some(&old.scope),
-            Overlap::Unsaid | Overlap::Forget => None,
-        };
-        [Some(&self.scope), old].into_iter().flatten().filter_map(ScopeSource::auth)
+        let old = self.overlap.rules().iter().map(|old| &old.scope);
+        [&self.scope].into_iter().chain(old).filter_map(ScopeSource::auth)
     }
 }
 

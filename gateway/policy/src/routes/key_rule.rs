@@ -1,10 +1,14 @@
-//! The rules by which requests find their records: the current one, and the old one of an overlap.
+//! The rules by which requests find their records: the current one, and the old ones of overlaps.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use oncegate_core::Operation;
 
+use crate::matching::pattern::PathPattern;
 use crate::routes::comparison::BodyComparison;
+
+/// The most overlaps of one route. Each can add two store commands to a first execution.
+pub const OVERLAPS_MAX: usize = 8;
 
 /// The settings that determine the identity and fingerprint of a request. Two routes with equal
 /// rules and equal plugins find each other's records.
@@ -18,6 +22,8 @@ pub struct KeyRule<'a> {
     pub scope: &'a ScopeSource,
     /// What must be equal in two requests with the same key.
     pub fingerprint: &'a FingerprintRule,
+    /// Whether a derived key counts only for the submission of an HTML form.
+    pub only_forms: bool,
 }
 
 impl<'a> KeyRule<'a> {
@@ -96,11 +102,21 @@ pub enum Overlap {
     Unsaid,
     /// Old keys are forgotten, so a retry with one runs again.
     Forget,
-    /// Requests are also looked up by the old rule.
-    Until(Box<OldKeys>),
+    /// Requests are also looked up by these old rules, the oldest first. Never empty.
+    Until(Vec<OldKeys>),
 }
 
-/// The previous key rule of a route, and the end of its overlap.
+impl Overlap {
+    /// The old rules, also those whose overlap has ended.
+    pub fn rules(&self) -> &[OldKeys] {
+        match self {
+            Self::Until(rules) => rules,
+            Self::Unsaid | Self::Forget => &[],
+        }
+    }
+}
+
+/// An earlier key rule of a route, and the end of its overlap.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OldKeys {
     /// The latest time for a retry with an old key. It is absolute, so that all gateways agree on
@@ -114,9 +130,20 @@ pub struct OldKeys {
     pub scope: ScopeSource,
     /// The previous fingerprint.
     pub fingerprint: FingerprintRule,
+    /// The previous `only_forms`.
+    pub only_forms: bool,
+    /// The previous path, if the plugins must see its parameters. The rule has no key for any other path.
+    pub path: Option<PathPattern>,
+    /// The previous `retention`, if the rule's records must not be kept for the present one.
+    pub retention: Option<Duration>,
 }
 
 impl OldKeys {
+    /// Whether it stores every request under the same identity as `other`, so that at most the fingerprints differ.
+    pub fn has_identities_of(&self, other: KeyRule<'_>, path: Option<&PathPattern>) -> bool {
+        other.with_fingerprint(&self.fingerprint) == self.rule() && self.path.as_ref() == path
+    }
+
     /// The old rule.
     pub fn rule(&self) -> KeyRule<'_> {
         KeyRule {
@@ -124,6 +151,7 @@ impl OldKeys {
             plugins: &self.plugins,
             scope: &self.scope,
             fingerprint: &self.fingerprint,
+            only_forms: self.only_forms,
         }
     }
 }
@@ -131,7 +159,7 @@ impl OldKeys {
 /// How an old key rule is still used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OldRuleUse {
-    /// The overlap is active: a request is looked up by both rules.
+    /// The overlap is active: a request is looked up by this rule too.
     Fully,
     /// The overlap has ended, and only the fingerprint had changed. Records from the overlap have
     /// the old fingerprint, and must match until they expire.

@@ -21,8 +21,9 @@ use crate::matching::path::AmbiguousPaths;
 use crate::responses::contract::Contract;
 use crate::responses::problem_form::ProblemForm;
 use crate::routes::guard::{Guard, Mode, record_lifetime};
-use crate::routes::key_rule::{KeyRule, OldKeys, OldRuleUse, Overlap, ScopeSource};
+use crate::routes::key_rule::{KeyRule, OldKeys, OldRuleUse, ScopeSource};
 use crate::routes::resolve::{Found, PathRefusal, Resolved, Routed, Router, Routing};
+use crate::routes::written::Written;
 use crate::values::edition::Editions;
 use crate::values::method::SAFE_METHODS;
 
@@ -45,6 +46,8 @@ pub struct PolicySet {
     /// The paths to watch for changes: the policy directory, its files, and the files of plugins,
     /// authenticators and upstreams.
     pub files: Vec<PathBuf>,
+    /// The plugins, authenticators and upstreams as the files have them.
+    pub written: Arc<Written>,
     /// Those of the warnings that name a misspelled environment variable.
     pub(crate) ignored_variables: Vec<Warning>,
     /// By the names of `plugins`.
@@ -104,7 +107,7 @@ pub(crate) fn by_operation(routes: &[Arc<Route>]) -> HashMap<Operation, Arc<Rout
     for route in routes {
         let Some(guard) = &route.guard else { continue };
         all.insert(route.operation.clone(), Arc::clone(route));
-        if let Overlap::Until(old) = &guard.overlap {
+        for old in guard.overlap.rules() {
             all.entry(old.operation.clone()).or_insert_with(|| Arc::clone(route));
         }
     }
@@ -183,21 +186,32 @@ impl Route {
             plugins: &guard.plugins,
             scope: &guard.scope,
             fingerprint: &guard.fingerprint,
+            only_forms: guard.only_forms,
         })
     }
 
-    /// The old key rule of the route's overlap, if it is still in use. Most routes have no overlap,
-    /// and then `now` is not called.
-    pub fn old_keys(&self, now: impl FnOnce() -> SystemTime) -> Option<(&OldKeys, OldRuleUse)> {
-        let guard = self.guard.as_ref()?;
-        let Overlap::Until(old) = &guard.overlap else { return None };
-        let same_keys = self.key_rule()?.with_fingerprint(&old.fingerprint) == old.rule();
-        let now = now();
+    /// The old key rules that are still in use, the oldest first. Most routes have no overlap, and then `now` is
+    /// not called.
+    pub fn old_keys(
+        &self,
+        now: impl FnOnce() -> SystemTime,
+    ) -> impl Iterator<Item = (&OldKeys, OldRuleUse)> {
+        let rules = self.guard.as_ref().map(|guard| guard.overlap.rules()).unwrap_or_default();
+        let now = if rules.is_empty() { SystemTime::UNIX_EPOCH } else { now() };
+        rules.iter().filter_map(move |old| Some((old, self.use_of(old, now)?)))
+    }
+
+    /// How one of the route's old rules is used at `now`. `None` if its overlap can be removed.
+    pub fn use_of(&self, old: &OldKeys, now: SystemTime) -> Option<OldRuleUse> {
         if now < old.until {
-            return Some((old, OldRuleUse::Fully));
+            return Some(OldRuleUse::Fully);
         }
+        let guard = self.guard.as_ref()?;
+        let mut running = guard.overlap.rules().iter().filter(|other| now < other.until);
+        let is_looked_up = old.has_identities_of(self.key_rule()?, None)
+            || running.any(|other| old.has_identities_of(other.rule(), other.path.as_ref()));
         let kept = old.until.checked_add(record_lifetime(guard))?;
-        (same_keys && now < kept).then_some((old, OldRuleUse::AsFingerprint))
+        (is_looked_up && now < kept).then_some(OldRuleUse::AsFingerprint)
     }
 }
 

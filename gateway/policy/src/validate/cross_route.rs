@@ -12,7 +12,6 @@ use crate::definitions::upstream::Upstream;
 use crate::matching::matcher::{Matcher, RouteMatch};
 use crate::matching::route_index::RouteIndex;
 use crate::routes::guard::Guard;
-use crate::routes::key_rule::Overlap;
 use crate::routes::policy_set::Route;
 
 /// The valid parts of a route, for the checks across routes.
@@ -144,10 +143,7 @@ fn warn_unless_used<T>(defined: &Defined<T>, used: &BTreeSet<&str>, report: &Rep
 
 /// The plugins that a guard calls, for any purpose.
 fn plugins_of(guard: &Guard) -> impl Iterator<Item = &str> {
-    let old = match &guard.overlap {
-        Overlap::Until(old) => old.plugins.as_slice(),
-        Overlap::Unsaid | Overlap::Forget => &[],
-    };
+    let old = guard.overlap.rules().iter().flat_map(|old| &old.plugins);
     let by_probe = guard.probe.as_ref().and_then(|probe| probe.asking.plugin());
     let besides = guard.settle.plugin.as_deref().into_iter().chain(by_probe);
     guard.plugins.iter().chain(old).map(String::as_str).chain(besides)

@@ -11,13 +11,13 @@ use super::fingerprint::fingerprint;
 use super::references::References;
 use crate::document::route::{OverlapDocument, OverlapField};
 use crate::routes::guard::Guard;
-use crate::routes::key_rule::{KeyRule, OldKeys, Overlap};
+use crate::routes::key_rule::{KeyRule, OVERLAPS_MAX, OldKeys, Overlap};
 
 /// `operation` and `guard` are the current values. They apply to each field that the overlap omits.
 pub(super) fn check(
     field: Field<OverlapField>,
     operation: &Operation,
-    guard: &Guard,
+    guard: &mut Guard,
     references: &References,
     report: &Report,
 ) -> Overlap {
@@ -30,9 +30,18 @@ pub(super) fn check(
             );
             Overlap::Forget
         }
-        OverlapField::Until(document) => {
-            let old = old_keys(*document, &place, operation, guard, references, report);
-            old.map_or(Overlap::Unsaid, |old| Overlap::Until(Box::new(old)))
+        OverlapField::Until(documents) => {
+            if documents.len() > OVERLAPS_MAX {
+                let rule = format!(
+                    "must have at most {OVERLAPS_MAX} tables. `oncegate overlap` removes those that have ended"
+                );
+                report.problem(&place, rule);
+            }
+            let check = |At { value: document, place }| {
+                old_keys(document, &place, operation, guard, references, report)
+            };
+            let rules: Vec<OldKeys> = documents.into_iter().filter_map(check).collect();
+            if rules.is_empty() { Overlap::Unsaid } else { Overlap::Until(rules) }
         }
     }
 }
@@ -41,7 +50,7 @@ fn old_keys(
     document: OverlapDocument,
     place: &Place,
     operation: &Operation,
-    guard: &Guard,
+    guard: &mut Guard,
     references: &References,
     report: &Report,
 ) -> Option<OldKeys> {
@@ -72,23 +81,30 @@ fn old_keys(
         plugins,
         scope: scope.map_or_else(|| guard.scope.clone(), |at| at.value),
         fingerprint,
+        only_forms: document.only_forms.value().unwrap_or(guard.only_forms),
+        path: document.path.value(),
+        retention: document.retention.value(),
     };
     let now = KeyRule {
         operation,
         plugins: &guard.plugins,
         scope: &guard.scope,
         fingerprint: &guard.fingerprint,
+        only_forms: guard.only_forms,
     };
-    if !broken && old.rule() == now {
-        report.problem(
+    // Undoing a change leaves such a table. The review of the reload decides whether keys would be lost.
+    if !broken && old.rule() == now && old.path.is_none() {
+        report.warn(
             place,
-            "has no effect, because the route has the same settings. Write what the route had before the change, in `operation`, `key`, `scope` or `fingerprint`. If a plugin itself has changed, define its former version under another name, and write that name in `key`",
+            "has no effect, because the route has the same settings. `oncegate overlap` writes the overlap that a change needs",
         );
+        return None;
     }
     if let Some(place) = key_place.filter(|_| guard.on_unknown == OnUnknown::Retry) {
-        report.problem(
+        guard.on_unknown = OnUnknown::Hold;
+        report.warn(
             &place,
-            "must not be set on a route with on_unknown = \"retry\": the upstream recognises a retry by its key, and other plugins may make another key. Set on_unknown = \"hold\" until the overlap is over",
+            "while this is set, on_unknown = \"retry\" acts as \"hold\": the upstream recognises a retry by its key, and other plugins may make another key",
         );
     }
     Some(old)
@@ -100,4 +116,6 @@ fn is_broken(document: &OverlapDocument) -> bool {
         || matches!(document.key, Field::Broken)
         || matches!(document.scope, Field::Broken)
         || matches!(document.fingerprint, Field::Broken)
+        || matches!(document.only_forms, Field::Broken)
+        || matches!(document.path, Field::Broken)
 }

@@ -9,7 +9,6 @@ use crate::definitions::plugin_properties::PluginProperties;
 use crate::definitions::verify::{SignatureScheme, Verify};
 use crate::document::plugin::VerifyDocument;
 use crate::routes::guard::{Guard, Mode};
-use crate::routes::key_rule::Overlap;
 
 /// The current secret, and another one during a rotation. Each costs one pass over the body.
 const SECRETS_MAX: usize = 2;
@@ -87,9 +86,8 @@ pub(super) fn check_route(guard: &Guard, place: &Place, references: &References,
     let verify = |name: &String| references.plugins.get(name)?.1.as_ref()?.verify.as_ref();
     let mut verifying = guard.plugins.iter().filter_map(|name| Some((name, verify(name)?)));
     let Some((first, wanted)) = verifying.next() else {
-        if let Overlap::Until(old) = &guard.overlap
-            && old.rule().plugins.iter().any(|name| verify(name).is_some())
-        {
+        let mut old_plugins = guard.overlap.rules().iter().flat_map(|old| &old.plugins);
+        if old_plugins.any(|name| verify(name).is_some()) {
             let note = "has no plugin with `verify`, so no signature is checked. `verify` of a plugin in `overlap` does not count";
             report.warn(&field("key"), note);
         }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use oncegate_policy::InFlight;
-use oncegate_policy::routes::{Overlap, PolicySet};
+use oncegate_policy::routes::PolicySet;
 
 use crate::support::{load_valid, policy_with, problems};
 
@@ -74,12 +74,13 @@ fn an_overlap_has_a_mode_of_its_own() {
         let policy = valid(&lines(old));
         let route = &policy.routes[0];
         let guard = route.guard.as_ref().expect("a guard");
-        let Overlap::Until(old) = &guard.overlap else { panic!("no overlap") };
+        let [old] = guard.overlap.rules() else { panic!("not one overlap") };
         let modes = [&guard.fingerprint, &old.fingerprint].map(|rule| rule.body.name());
         assert_eq!(modes, ["media-type", expected]);
         assert_ne!(route.key_rule(), Some(old.rule()));
     }
-    assert_refused(&policy_with(&lines("fingerprint.mode = 'media-type'")), "has no effect");
+    let same = valid(&lines("fingerprint.mode = 'media-type'"));
+    assert!(same.warnings.iter().any(|warning| warning.to_string().contains("has no effect")));
 }
 
 #[test]

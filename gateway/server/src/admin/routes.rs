@@ -17,7 +17,8 @@ use oncegate_policy::responses::{
     ClientStreams, OnDisconnect, ProblemForm, SettleTable, StreamedAnswers,
 };
 use oncegate_policy::routes::{
-    Guard, InFlight, MissingKey, OnPluginError, OnStoreError, Overlap, Probe, ProbeAnswer, Route,
+    Guard, InFlight, MissingKey, OldKeys, OnPluginError, OnStoreError, Overlap, Probe, ProbeAnswer,
+    Route,
 };
 
 use super::level;
@@ -25,7 +26,13 @@ use super::rejection::{Rejection, query};
 use super::sorted_json::SortedJson;
 use super::values::{mode_name, time};
 use crate::exchange::gateway::Gateway;
+use crate::rules::epoch::carry_over::KeyHistory;
 use crate::rules::epoch::{describe_comparison, describe_scope};
+
+/// `GET /key-history`, for `oncegate overlap`.
+pub(super) async fn key_history(State(gateway): State<Arc<Gateway>>) -> SortedJson<KeyHistory> {
+    SortedJson(gateway.fleet.history.key_history().await)
+}
 
 pub(super) async fn list(
     State(gateway): State<Arc<Gateway>>,
@@ -216,13 +223,25 @@ fn overlap_setting(overlap: &Overlap) -> Option<api::OverlapSetting> {
     match overlap {
         Overlap::Unsaid => None,
         Overlap::Forget => Some(api::OverlapSetting::Named("none".to_owned())),
-        Overlap::Until(old) => Some(api::OverlapSetting::Until {
-            until: time(old.until),
-            operation: old.operation.as_str().to_owned(),
-            key: old.plugins.clone(),
-            scope: describe_scope(&old.scope),
-            fingerprint: describe_comparison(&old.fingerprint),
+        Overlap::Until(rules) => Some(match rules.as_slice() {
+            [only] => api::OverlapSetting::Until(overlap_table(only)),
+            several => api::OverlapSetting::Several(several.iter().map(overlap_table).collect()),
         }),
+    }
+}
+
+fn overlap_table(old: &OldKeys) -> api::OverlapTable {
+    let OldKeys { until, operation, plugins, scope, fingerprint, only_forms, path, retention } =
+        old;
+    api::OverlapTable {
+        until: time(*until),
+        operation: operation.as_str().to_owned(),
+        key: plugins.clone(),
+        scope: describe_scope(scope),
+        fingerprint: describe_comparison(fingerprint),
+        only_forms: Some(*only_forms),
+        path: path.as_ref().map(|path| path.as_str().to_owned()),
+        retention: retention.map(oncegate_config::time::format_duration),
     }
 }
 

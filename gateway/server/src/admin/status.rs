@@ -63,10 +63,11 @@ pub(super) async fn show(State(gateway): State<Arc<Gateway>>) -> SortedJson<api:
 
 fn route_status(gateway: &Gateway, generation: &Generation, route: &Route) -> api::RouteStatus {
     let epoch = epoch::of_route(generation, route);
-    let overlap = route.old_keys(SystemTime::now).map(|(old, _)| api::OverlapStatus {
+    let overlaps = route.old_keys(SystemTime::now).map(|(old, _)| api::OverlapStatus {
         until: time(old.until),
         epoch_digest: epoch::of_old(generation, route, old).digest(),
     });
+    let overlaps: Vec<api::OverlapStatus> = overlaps.collect();
     api::RouteStatus {
         operation: route.operation.as_str().to_owned(),
         matcher: route.matcher.to_string(),
@@ -77,7 +78,8 @@ fn route_status(gateway: &Gateway, generation: &Generation, route: &Route) -> ap
         level: level::of(gateway, route),
         epoch: epoch.as_ref().map(|epoch| json!(epoch)),
         epoch_digest: epoch.as_ref().map(|epoch| epoch.digest()),
-        overlap,
+        overlap: overlaps.last().cloned(),
+        overlaps,
     }
 }
 

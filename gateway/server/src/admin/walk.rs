@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use oncegate_core::{Identity, Record, State};
-use oncegate_policy::routes::{Overlap, PolicySet};
+use oncegate_policy::routes::PolicySet;
 use oncegate_store::{Error, Listing, ScanFilter};
 
 use super::rejection::{Rejection, failed, list_failed};
@@ -108,7 +108,7 @@ impl<'a> OperationNames<'a> {
             names.extend(
                 owner::marks_of(&route.operation).map(|mark| (mark, route.operation.as_str())),
             );
-            if let Overlap::Until(old) = &guard.overlap {
+            for old in guard.overlap.rules() {
                 for mark in owner::marks_of(&old.operation) {
                     names.entry(mark).or_insert(route.operation.as_str());
                 }

@@ -7,6 +7,7 @@
 //! the removal waits until the routes have stood for [`REMOVAL_DELAY`]. The rest of the change applies at once
 //! (`kept_guards`). A change that only removes waits as a whole.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
@@ -56,6 +57,8 @@ pub(crate) struct Reloader {
     /// The settings of the start.
     settings: Settings,
     watched: WatchedFiles,
+    /// The command that writes the overlaps for a refused change.
+    overlap_command: String,
     /// Reloads requested through the admin API.
     requests: mpsc::Receiver<oneshot::Sender<ReloadReport>>,
     /// Set while the serving generation is new.
@@ -125,6 +128,7 @@ impl Reloader {
         host: Host,
         settings: &Settings,
         watched: WatchedFiles,
+        admin_address: SocketAddr,
     ) -> Self {
         let (reloads, requests) = mpsc::channel(1);
         // This is the only call of `set`, so it cannot fail.
@@ -134,6 +138,10 @@ impl Reloader {
             gateway,
             host,
             settings: settings.clone(),
+            overlap_command: epoch::overlap_command(
+                &watched.source.path,
+                &format!("http://{admin_address}"),
+            ),
             watched,
             requests,
             rollback_watch: None,
@@ -289,7 +297,7 @@ impl Reloader {
         };
         let (change, keys, guards, kept, waits_whole) =
             self.gateway.blocking_pool.run(comparing).await;
-        match keys.accepted() {
+        match keys.advising(&self.overlap_command).accepted() {
             Err(problems) => self.reject(problems.to_string()),
             Ok(_) if waits_whole => self.hold_back(change, &kept),
             Ok(notes) => self.apply(change, notes, guards, kept).await,

@@ -79,21 +79,39 @@ async fn find(context: &Context, parts: &Parts) -> Result<Caller, Problem> {
         },
         None => None,
     };
-    let old = context.route.old_keys(SystemTime::now);
-    let former = match old.and_then(|(old, _)| old.scope.auth()) {
-        Some(auth) if context.guard().scope.auth() == Some(auth) => own.clone(),
-        Some(auth) => Box::pin(run(context, auth, parts)).await.ok(),
-        None => None,
-    };
-    let [(principal, tenant), (former_principal, former_tenant)] = [own, former]
-        .map(|found| found.map(|found| (Some(found.principal), found.tenant)).unwrap_or_default());
-    let details = CallerDetails { tenant, former_principal, former_tenant };
+    let former = former_callers(context, parts, own.as_ref()).await;
+    let (principal, tenant) =
+        own.map(|found| (Some(found.principal), found.tenant)).unwrap_or_default();
+    let details = CallerDetails { tenant, former };
     Ok(Caller { principal, details, refusal: None })
+}
+
+/// Runs each authenticator of the route's overlaps once. `own` is the result of the route's own one.
+async fn former_callers(
+    context: &Context,
+    parts: &Parts,
+    own: Option<&Authenticated>,
+) -> Vec<(String, Option<Authenticated>)> {
+    let mut all: Vec<(String, _)> = Vec::new();
+    for (old, _) in context.route.old_keys(SystemTime::now) {
+        let is_new = |auth: &&str| all.iter().all(|(name, _)| name != auth);
+        let Some(auth) = old.scope.auth().filter(is_new) else { continue };
+        let found = match context.guard().scope.auth() == Some(auth) {
+            true => own.cloned(),
+            false => Box::pin(run(context, auth, parts)).await.ok(),
+        };
+        all.push((auth.to_owned(), found));
+    }
+    all
 }
 
 async fn run(context: &Context, auth: &str, parts: &Parts) -> Result<Authenticated, Problem> {
     match context.generation.auth(auth) {
-        Some(auth) => auth.authenticate(parts, Some(&context.gateway.upstream)).await,
+        Some(loaded) => {
+            let result = loaded.authenticate(parts, Some(&context.gateway.upstream)).await;
+            context.generation.new_auths.note(auth, result.as_ref().err());
+            result
+        }
         None => {
             tracing::error!(auth, "a route names an authenticator that was not loaded");
             Err(Problem::AuthUnavailable)

@@ -32,7 +32,7 @@ pub struct Explanation {
     pub request: String,
     /// Its route, if there is one.
     pub route: Option<Arc<Route>>,
-    /// The route's epoch, and that of a running overlap.
+    /// The route's epoch, and those of running overlaps.
     pub epochs: Vec<String>,
     /// The name and the decision of each plugin.
     pub plugins: Vec<(String, String)>,
@@ -144,9 +144,9 @@ pub async fn explain(
     let observe = |PluginCall { plugin, view, result, .. }: PluginCall<'_>| {
         explanation.plugins.push((plugin.to_owned(), describe_decision(result, view)));
     };
+    let rule = route.key_rule().expect("the route is guarded");
     let output =
-        run_plugins(generation, guard, &guard.plugins, &Arc::new(view), Compat::Current, observe)
-            .await;
+        run_plugins(generation, guard, rule, &Arc::new(view), Compat::Current, observe).await;
     explanation.ending = match output {
         Ok(output) => {
             if output.is_derived() {

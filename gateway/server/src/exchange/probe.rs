@@ -17,7 +17,7 @@ pub(super) mod table;
 use std::sync::Arc;
 
 use oncegate_core::{Fence, Identity};
-use oncegate_policy::routes::{Overlap, Probe};
+use oncegate_policy::routes::Probe;
 use tokio::time::Instant;
 
 use self::once::{Asker, ProbeResult, RecordStatus, Subject, probe_once, record_status};
@@ -102,8 +102,8 @@ pub(crate) async fn on_retry(keyed: &Keyed, identity: &Identity) -> bool {
 /// then, because a record without a label would not show which of them the upstream got.
 fn may_have_other_key(keyed: &Keyed) -> bool {
     let context = &keyed.buffered.context;
-    let has_two_rules = matches!(&context.guard().overlap, Overlap::Until(old)
-        if context.rule().with_fingerprint(&old.fingerprint) != old.rule());
+    let mut old_rules = context.guard().overlap.rules().iter();
+    let has_two_rules = old_rules.any(|old| !old.has_identities_of(context.rule(), None));
     has_two_rules || (keyed.plan.is_derived && context.generation.former_secret.is_some())
 }
 

@@ -15,6 +15,7 @@ pub(crate) mod tenants;
 pub(crate) mod writer;
 
 use std::collections::HashSet;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
@@ -32,10 +33,11 @@ use super::handle::Handle;
 use super::membership::Membership;
 use super::unknown::UnknownOutcomes;
 use crate::base::{clock, periodic};
-use crate::rules::epoch::format_time;
+use crate::rules::epoch::carry_over::KeyHistory;
 use crate::rules::epoch::removed::RemovedGuards;
 use crate::rules::epoch::review::Review;
 use crate::rules::epoch::stored::{self, StoredRules, secrets_of};
+use crate::rules::epoch::{format_time, overlap_command};
 use crate::rules::generation::Generation;
 
 const NOTICES_MAX: usize = 16;
@@ -128,25 +130,38 @@ impl History {
         notices.push(format!("{}: {what}", format_time(SystemTime::now())));
     }
 
-    /// Reviews this start against the store's history, if the store is available.
-    pub(super) async fn review_start(&self, earlier: EarlierKeys) -> Result<(), Problems> {
+    /// Reviews this start against the store's history, if the store is available. `policy` is its file or
+    /// directory.
+    pub(super) async fn review_start(
+        &self,
+        earlier: EarlierKeys,
+        policy: Option<&Path>,
+    ) -> Result<(), Problems> {
         if !self.handle.store.health().ready {
             return Ok(());
         }
-        let mut problems = match self.compare().await {
-            Ok(problems) => problems,
+        let mut review = match self.compare().await {
+            Ok(problems) => Review { problems, notes: Vec::new() },
             Err(error) => {
                 tracing::warn!(%error, "the policy history in the store cannot be read yet; it is tried again");
                 return Ok(());
             }
         };
-        if !problems.is_empty() && earlier == EarlierKeys::Count {
-            let rule = "The store holds records that were made by other rules, so the gateway does not \
+        match policy.filter(|_| review.needs_overlap()) {
+            _ if review.problems.is_empty() || earlier == EarlierKeys::Forget => {}
+            Some(policy) => review = review.advising(&overlap_command(policy, "store")),
+            None => {
+                let rule = "The store holds records that were made by other rules, so the gateway does not \
                     start. To start all the same, and forget those keys, add --forget-earlier-keys to \
                     the command";
-            problems.push(Problem { file: None, field: String::new(), rule: rule.to_owned() });
+                review.problems.push(Problem {
+                    file: None,
+                    field: String::new(),
+                    rule: rule.to_owned(),
+                });
+            }
         }
-        match Problems::of(problems) {
+        match Problems::of(review.problems) {
             Some(refused) if earlier == EarlierKeys::Count => return Err(refused),
             Some(refused) => {
                 tracing::warn!(%refused, "policy: started all the same, as --forget-earlier-keys says");
@@ -242,6 +257,12 @@ impl History {
             self.tenants.add(&scopes.iter().map(|scope| (scope, now)).collect::<Vec<_>>(), now);
             self.write_policies().await;
         }
+    }
+
+    /// If the store cannot be read, the result has only the serving policy. A reload compares no more then.
+    pub(crate) async fn key_history(&self) -> KeyHistory {
+        let stored = load(&self.handle.store).await.ok().flatten().map(|past| past.rules);
+        KeyHistory::of_gateway(&self.handle.generation.load(), stored.unwrap_or_default())
     }
 
     /// The guarded operations of the other services that use this store, or have used it.

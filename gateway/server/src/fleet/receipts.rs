@@ -201,7 +201,7 @@ impl ReceiptTrust {
     }
 }
 
-/// The operations whose records a route finds: its own, and that of its overlap.
+/// The operations whose records a route finds: its own, and those of its overlaps.
 pub(crate) fn operations_of(route: &Route) -> impl Iterator<Item = &Operation> {
     let former = route.old_keys(SystemTime::now).map(|(old, _)| &old.operation);
     [&route.operation].into_iter().chain(former)

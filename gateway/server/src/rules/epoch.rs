@@ -6,6 +6,9 @@
 //! `docs/internals/decisions/0002-key-epochs.md` has the reasons.
 
 mod advice;
+pub mod carry_over;
+mod changes;
+mod definitions;
 pub(crate) mod other_store;
 pub(crate) mod policy_history;
 mod previous;
@@ -20,12 +23,14 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use oncegate_core::hex;
+use oncegate_policy::matching::PathPattern;
 use oncegate_policy::routes::{
     FingerprintRule, Guard, KeyRule, OldKeys, Overlap, Route, ScopeSource,
 };
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+pub use self::advice::overlap_command;
 pub use self::review::{Review, review};
 pub(crate) use self::tenant_setting::TenantSetting;
 use self::versions::{VersionSet, versions};
@@ -66,11 +71,20 @@ struct EpochPart {
     /// Digests of equivalent earlier values, such as `same_keys_as` of a plugin.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     same_as: Vec<String>,
+    /// The digest without the settings that affect no key, such as a plugin's retention, if there are any. It
+    /// cannot replace `sha256`, which earlier releases compare.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    of_keys: Option<String>,
+    /// Whether no key depends on the value, although `sha256` does.
+    #[serde(skip)]
+    is_unused: bool,
     /// What is compared across restarts. See [`Epoch::lasting`].
     #[serde(skip)]
     lasting: String,
     #[serde(skip)]
     lasting_as: Vec<String>,
+    #[serde(skip)]
+    lasting_of_keys: Option<String>,
     /// Digests of values whose records this one finds, although they do not find all of its own. It has
     /// them as reloads compare them, and as restarts do.
     #[serde(skip)]
@@ -78,9 +92,8 @@ struct EpochPart {
 }
 
 impl Epoch {
-    fn of(generation: &Generation, route: &Route, guard: &Guard, rule: KeyRule<'_>) -> Self {
-        let (plugins, params) =
-            (versions(generation, rule.plugins), route.matcher.path.param_names());
+    fn of(generation: &Generation, guard: &Guard, rule: KeyRule<'_>, path: &PathPattern) -> Self {
+        let (plugins, params) = (versions(generation, rule.plugins), path.param_names());
         let (params, own_secret) = (params.join(", "), generation.own_secret_mark());
         let visible_params = |plugins: &VersionSet<'_>| match plugins.reads_headers_alone() {
             true => String::new(),
@@ -88,15 +101,18 @@ impl Epoch {
         };
         let now = VersionSet::now(&plugins);
         let mut key = EpochPart::new(versions::describe(&plugins), &now.same(), now.lasting());
+        key.set_of_keys(&now.of_keys());
         let mut extended = now.without_last_header_keys();
         // A receipt outlives its record, and only an overlap sends the earlier one.
         if !guard.receipts {
             extended.extend(VersionSet::without_optional_scope(&plugins));
         }
-        for earlier in extended {
+        for earlier in extended.iter().flat_map(|set| [set.clone(), set.of_keys()]) {
             key.extends.extend([digest(&earlier.same()), digest(&earlier.lasting())]);
         }
         let mut path = part(visible_params(&now));
+        let properties = |name: &String| generation.policy.properties_of(name);
+        path.is_unused = !rule.plugins.iter().any(|name| properties(name).may_read_path_parameters);
         let secrets = generation.secrets_mark(now.has_file());
         let mut secrets = EpochPart::new(secrets.clone(), &secrets, own_secret.clone());
         for before in generation.secrets_marks_before_verify().iter().filter(|_| now.has_file()) {
@@ -104,6 +120,7 @@ impl Epoch {
         }
         for before in VersionSet::before(&plugins) {
             key.or(&before.same(), before.lasting());
+            key.or(&before.of_keys().same(), before.of_keys().lasting());
             path.or(&visible_params(&before), visible_params(&before));
             secrets.or(&generation.secrets_mark(before.has_file()), own_secret.clone());
         }
@@ -120,7 +137,7 @@ impl Epoch {
             ("fingerprint", EpochPart::new(versioned.clone(), &versioned, fingerprint)),
             (SECRETS, secrets),
         ];
-        let only_forms = || (ONLY_FORMS, part(guard.only_forms.to_string()));
+        let only_forms = || (ONLY_FORMS, part(rule.only_forms.to_string()));
         let only_forms = now.may_derive_before_last().then(only_forms);
         let parts = parts.into_iter().chain(only_forms);
         Self(parts.map(|(name, part)| (name.to_owned(), part)).collect())
@@ -133,7 +150,8 @@ impl Epoch {
             let says = if name == SECRETS { part.lasting.clone() } else { part.says };
             let mut lasting = EpochPart::new(says, &part.lasting, part.lasting.clone());
             part.lasting_as.into_iter().for_each(|before| lasting.or(&before, before.clone()));
-            lasting.extends = part.extends;
+            (lasting.extends, lasting.is_unused) = (part.extends, part.is_unused);
+            lasting.of_keys = part.lasting_of_keys;
             (name, lasting)
         };
         Self(self.0.into_iter().map(lasting).collect())
@@ -142,6 +160,12 @@ impl Epoch {
     /// Replaces the fingerprint secret. `mark` is from [`Generation::own_secret_mark`].
     fn with_secret(mut self, mark: &str) -> Self {
         self.0.insert(SECRETS.to_owned(), part(mark.to_owned()));
+        self
+    }
+
+    /// Leaves out the parts that come from settings, and not from a route. No overlap covers a change of them.
+    fn without_settings(mut self) -> Self {
+        self.0.retain(|name, _| ![SECRETS, "namespace"].contains(&name.as_str()));
         self
     }
 
@@ -166,14 +190,6 @@ impl Epoch {
         self.lasting().with_secret("").short()
     }
 
-    /// One phrase for each part that differs from `before`.
-    pub(crate) fn changes(&self, before: &Self) -> Vec<String> {
-        let changed = |name| {
-            format!("{name} changed from {} to {}", before.describe(name), self.describe(name))
-        };
-        self.differing_parts(before).map(changed).collect()
-    }
-
     /// Whether both find each other's records.
     pub(crate) fn is_compatible_with(&self, other: &Self) -> bool {
         self.differing_parts(other).next().is_none()
@@ -183,7 +199,8 @@ impl Epoch {
     /// tell accounts or tenants apart.
     fn extends(&self, before: &Self) -> bool {
         let keys = self.0.get("key").zip(before.0.get("key"));
-        let extends_key = keys.is_some_and(|(own, before)| own.extends.contains(&before.sha256));
+        let extends_key =
+            keys.is_some_and(|(own, before)| before.digests().any(|it| own.extends.contains(it)));
         self.covers(before) || extends_key && self.parts_beside_tenant(before).eq(["key"])
     }
 
@@ -228,28 +245,48 @@ impl EpochPart {
             says,
             sha256,
             same_as: Vec::new(),
+            of_keys: None,
+            is_unused: false,
             lasting,
             lasting_as: Vec::new(),
+            lasting_of_keys: None,
             extends: Vec::new(),
+        }
+    }
+
+    /// `plugins` are its own, without the settings that affect no key.
+    fn set_of_keys(&mut self, plugins: &VersionSet<'_>) {
+        if plugins.lasting() != self.lasting {
+            self.of_keys = Some(digest(&plugins.same()));
+            self.lasting_of_keys = Some(digest(&plugins.lasting()));
+            // Releases up to 0.5.0 read only `same_as`.
+            self.or(&plugins.same(), plugins.lasting());
         }
     }
 
     /// Adds an equivalent earlier value.
     fn or(&mut self, same: &str, lasting: String) {
         let former = digest(same);
-        if former != self.sha256 {
+        if former != self.sha256 && !self.same_as.contains(&former) {
             self.same_as.push(former);
         }
-        if lasting != self.lasting {
+        if lasting != self.lasting && !self.lasting_as.contains(&lasting) {
             self.lasting_as.push(lasting);
         }
     }
 
+    /// The digests that stand for its present value.
+    fn digests(&self) -> impl Iterator<Item = &String> {
+        [&self.sha256].into_iter().chain(&self.of_keys)
+    }
+
     /// Not transitive: a common earlier value does not make two parts compatible.
     fn is_compatible_with(&self, other: &Self) -> bool {
-        self.sha256 == other.sha256
-            || self.same_as.contains(&other.sha256)
-            || other.same_as.contains(&self.sha256)
+        let accepts = |own: &Self, other: &Self| {
+            let mut known = own.digests().chain(&own.same_as);
+            own.is_unused || known.any(|known| other.digests().any(|it| it == known))
+        };
+        accepts(self, other) || accepts(other, self)
     }
 }
 
@@ -318,33 +355,35 @@ pub fn routes(generation: &Generation) -> Vec<RouteEpoch> {
 
 /// The epoch of a route, or `None` if it is not guarded.
 pub fn of_route(generation: &Generation, route: &Route) -> Option<Epoch> {
-    Some(Epoch::of(generation, route, route.guard.as_ref()?, route.key_rule()?))
+    Some(Epoch::of(generation, route.guard.as_ref()?, route.key_rule()?, &route.matcher.path))
 }
 
-/// The epoch that the route's `overlap` declares.
+/// The epoch that one of the route's overlaps declares.
 pub(crate) fn of_old(generation: &Generation, route: &Route, old: &OldKeys) -> Epoch {
     let guard = route.guard.as_ref().expect("only a guarded route has an overlap");
-    Epoch::of(generation, route, guard, old.rule())
+    Epoch::of(generation, guard, old.rule(), old.path.as_ref().unwrap_or(&route.matcher.path))
 }
 
-/// The end and the epoch of the route's `overlap`, also if it is over.
-fn of_overlap(generation: &Generation, route: &Route) -> Option<(SystemTime, Epoch)> {
-    let Overlap::Until(old) = &route.guard.as_ref()?.overlap else { return None };
-    Some((old.until, of_old(generation, route, old)))
+/// The route's overlaps with their epochs, also those that have ended.
+fn of_overlaps<'a>(generation: &Generation, route: &'a Route) -> Vec<(&'a OldKeys, Epoch)> {
+    let rules = route.guard.iter().flat_map(|guard| guard.overlap.rules());
+    rules.map(|old| (old, of_old(generation, route, old))).collect()
 }
 
 /// A note for each overlap that has ended.
 pub fn ended_overlaps(generation: &Generation, now: SystemTime) -> Vec<String> {
-    let routes = generation.policy.routes.iter();
-    let over = routes.filter_map(|route| match &route.guard.as_ref()?.overlap {
-        Overlap::Until(old) if route.old_keys(|| now).is_none() => Some(format!(
-            "route `{}`: its overlap ended at {} and can be taken out",
-            route.operation,
-            format_time(old.until)
-        )),
-        Overlap::Until(_) | Overlap::Unsaid | Overlap::Forget => None,
-    });
-    over.collect()
+    let mut notes = Vec::new();
+    for route in &generation.policy.routes {
+        let rules = route.guard.iter().flat_map(|guard| guard.overlap.rules());
+        notes.extend(rules.filter(|old| route.use_of(old, now).is_none()).map(|old| {
+            format!(
+                "route `{}`: its overlap ended at {} and can be taken out. `oncegate overlap` does that",
+                route.operation,
+                format_time(old.until)
+            )
+        }));
+    }
+    notes
 }
 
 /// RFC 3339 in whole seconds, as in a policy.
@@ -381,19 +420,21 @@ pub fn differences(before: &[RouteEpoch], after: &Generation) -> Vec<Difference>
                 line(format!("{operation}: unchanged"), false);
                 continue;
             }
-            let (effect, is_refused) = match &guard.overlap {
-                Overlap::Forget | Overlap::Until(_) | Overlap::Unsaid if epoch.extends(&former.epoch) => {
+            let overlaps = of_overlaps(after, route);
+            let covering = overlaps.iter().find(|(_, declared)| declared.extends(&former.epoch));
+            let (effect, is_refused) = match covering {
+                _ if epoch.extends(&former.epoch) => {
                     ("every request that had a key keeps it".to_owned(), false)
                 }
-                Overlap::Forget => ("retries of keys from before will run again".to_owned(), false),
-                Overlap::Until(old) if of_old(after, route, old).covers(&former.epoch) => {
+                Some((old, _)) => {
                     (format!("keys from before count until {}", format_time(old.until)), false)
                 }
-                Overlap::Until(_) => {
-                    ("`overlap` is not what it said before, so a reload is refused".to_owned(), true)
+                None if guard.overlap == Overlap::Forget => {
+                    ("retries of keys from before will run again".to_owned(), false)
                 }
-                Overlap::Unsaid => (
-                    "retries of keys from before would run again, so a reload is refused unless `overlap` says otherwise".to_owned(),
+                None => (
+                    "retries of keys from before would run again, so a reload is refused"
+                        .to_owned(),
                     true,
                 ),
             };

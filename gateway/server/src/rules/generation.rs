@@ -13,13 +13,14 @@ use oncegate_http::internal::check;
 use oncegate_plugin_host::{Host, LoadError, Plugin, PluginSource, Wasi};
 use oncegate_policy::definitions::{Component, PluginSpec};
 use oncegate_policy::loading::LoadedConfig;
-use oncegate_policy::process::{FormerFingerprintSecret, Recording, Secrets};
+use oncegate_policy::process::{FormerFingerprintSecret, Recordable, Recording, Secrets};
 use oncegate_policy::routes::{Coverage, Guard, PolicySet, Route};
 
 use super::auth::Authenticator;
 use super::auth::webhook::Verifier;
 use super::downloads::Downloads;
 use super::frozen::{self, FrozenPlugins};
+use super::new_auths::NewAuths;
 use crate::base::blocking_pool::read_file;
 use crate::base::fingerprint::secret_mark;
 
@@ -41,7 +42,10 @@ pub struct Generation {
     /// Set while records made with the previous secret must still be found.
     pub(crate) former_secret: Option<FormerSecret>,
     auths: HashMap<String, Authenticator>,
+    pub(crate) new_auths: NewAuths,
     plugins: HashMap<String, Arc<Plugin>>,
+    /// The SHA-256 of each plugin's component, in hexadecimal.
+    digests: HashMap<String, String>,
     /// Kept so that a reload needs no server for them, and so that the cache does not evict them.
     pub(crate) downloads: Downloads,
     /// The earlier versions of the plugins that have changed since.
@@ -130,7 +134,10 @@ impl Generation {
             .collect();
         let own = own_mark(fingerprint_secret.as_deref());
         let marks_before_verify = marks_before_verify(&loaded.policy, &own, &marks);
+        let digests = plugins.iter().map(|(name, it)| (name.clone(), it.digest_hex().to_owned()));
         Ok(Self {
+            digests: digests.collect(),
+            new_auths: NewAuths::default(),
             marks_before_verify,
             number,
             since: SystemTime::now(),
@@ -150,6 +157,34 @@ impl Generation {
         })
     }
 
+    /// A generation that cannot serve: it has no loaded plugin or authenticator, and no settings. It only has epochs.
+    pub(crate) fn outline(policy: PolicySet, digests: HashMap<String, String>) -> Self {
+        Self {
+            number: 0,
+            since: SystemTime::now(),
+            coverage: Coverage::of(&policy),
+            policy,
+            namespace: String::new(),
+            fingerprint_secret: None,
+            former_secret: None,
+            auths: HashMap::new(),
+            new_auths: NewAuths::default(),
+            plugins: HashMap::new(),
+            digests,
+            downloads: Downloads::default(),
+            frozen_plugins: HashMap::new(),
+            verifiers: HashMap::new(),
+            plugin_secret_marks: String::new(),
+            marks_before_verify: Vec::new(),
+            secrets: Secrets::default(),
+            recording: Recording { allow: Recordable::Off, confidential: Vec::new() },
+        }
+    }
+
+    pub(crate) fn digest_of(&self, plugin: &str) -> &str {
+        self.digests.get(plugin).map_or("", String::as_str)
+    }
+
     /// The validated policies.
     pub fn policy(&self) -> &PolicySet {
         &self.policy
@@ -157,6 +192,7 @@ impl Generation {
 
     /// Takes over the authenticators' caches from the previous generation.
     pub(crate) fn inherit_cache(&mut self, before: &Self) {
+        self.new_auths = before.new_auths.after_reload(&before.policy, &self.policy);
         for (name, auth) in &mut self.auths {
             if let Some(earlier) = before.auths.get(name) {
                 auth.inherit_cache(earlier);

@@ -137,7 +137,7 @@ async fn serve(
 ) -> Result<Vec<Answer>, String> {
     let launch = version.launch().config_directory(policy).working_directory(working_directory);
     let gateway = launch.try_start().await.map_err(|Refusal { log, .. }| {
-        match log.contains("--forget-earlier-keys") {
+        match log.contains("a retry of an earlier key would run again") {
             true => "refused".to_owned(),
             false => format!("{} does not start: {log}", version.name()),
         }

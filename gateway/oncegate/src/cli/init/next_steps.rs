@@ -5,12 +5,15 @@ use std::io::{self, Write};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
+use oncegate_config::internal::shell_word;
 use oncegate_config::terminal::print_stderr;
 use oncegate_policy::definitions::{AuthMethod, TestRequest};
 use oncegate_policy::init::{FirstPolicy, Starter, needs_caller};
 use oncegate_policy::routes::{Guard, Mode, PolicySet, Route};
+use oncegate_server::internal::epoch::carry_over::Carried;
+use oncegate_server::internal::epoch::overlap_command;
 
-use crate::cli::promise;
+use crate::cli::{overlap, promise};
 
 /// No application serves this path, so the test changes nothing. Its 404 is stored like any answer.
 const TEST_SEGMENT: &str = "oncegate-test";
@@ -20,6 +23,7 @@ pub(super) fn print(
     file: &Path,
     starter: &Starter,
     policy: &FirstPolicy,
+    keys: &Result<Carried, String>,
 ) -> io::Result<()> {
     let config = file.display().to_string();
     let config = shell_word(&if config.starts_with('-') { format!("./{config}") } else { config });
@@ -27,20 +31,21 @@ pub(super) fn print(
     if !policy.kept.is_empty() {
         writeln!(out, "It has [{}] of the file that it replaced.", policy.kept.join("], ["))?;
     }
-    for operation in &policy.keys.overlaps {
-        writeln!(
-            out,
-            "The route `{operation}` has an `overlap`, so that it finds its earlier records."
-        )?;
-    }
-    if !policy.keys.problems.is_empty() {
-        print_stderr(format_args!(
-            "warning: {}.\n\
-             If the replaced file has served, its records may not be found, and the gateway can refuse the\n\
-             new one. This shows what to add (with the embedded store, stop the gateway first):\n\n  \
-             oncegate check --config {config} --against store\n",
-            policy.keys.problems.join("; ")
-        ));
+    match keys {
+        Ok(carried) => {
+            overlap::describe(out, carried)?;
+            for operation in &carried.removed {
+                print_stderr(format_args!(
+                    "warning: the route `{operation}` is not in the new file, and no other route guards its requests."
+                ));
+            }
+        }
+        Err(why) => print_stderr(format_args!(
+            "warning: the new file has no overlap: {why}.\n\
+             If the replaced file has served, the gateway can refuse the new one. This writes the overlap\n\
+             (with the embedded store, stop the gateway first):\n\n  {}\n",
+            overlap_command(file, "store")
+        )),
     }
     let store = policy.store.as_deref().unwrap_or(
         "./data, in the folder from which you start the gateway, unless store.url is set.",
@@ -161,13 +166,5 @@ fn caller_headers(policy: &PolicySet, guard: &Guard) -> Vec<String> {
         (Some(name), _) => vec![format!("{name}: test")],
         (None, Some(name)) => vec![format!("Cookie: {name}=test")],
         (None, None) => Vec::new(),
-    }
-}
-
-/// The text as one argument of a shell command.
-fn shell_word(text: &str) -> String {
-    match text.bytes().all(|b| b.is_ascii_alphanumeric() || b"/._-:=".contains(&b)) {
-        true => text.to_owned(),
-        false => format!("'{}'", text.replace('\'', r"'\''")),
     }
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashSet};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use oncegate_admin_api::internal::{EraseCounts, Whose};
 use oncegate_core::{Identity, Operation, OwnerToken, Record, State};
-use oncegate_policy::routes::{KeyRule, Overlap, PolicySet, Route, ScopeSource};
+use oncegate_policy::routes::{KeyRule, OldKeys, PolicySet, Route, ScopeSource};
 
 use crate::admin::keys::{parse_identity, peek};
 use crate::admin::rejection::{Rejection, failed};
@@ -200,14 +200,13 @@ fn rules_of<'a>(
         route.guard.is_some() && operation.is_none_or(|name| name == route.operation.as_str())
     };
     policy.routes.iter().filter(move |route| is_chosen(route)).flat_map(|route| {
-        let rules = route.key_rule().into_iter().chain(former_rule(route));
+        let rules = route.key_rule().into_iter().chain(former_rules(route));
         rules.map(move |rule| (route.operation.as_str(), rule))
     })
 }
 
-fn former_rule(route: &Route) -> Option<KeyRule<'_>> {
-    let Overlap::Until(old) = &route.guard.as_ref()?.overlap else { return None };
-    Some(old.rule())
+fn former_rules(route: &Route) -> impl Iterator<Item = KeyRule<'_>> {
+    route.guard.iter().flat_map(|guard| guard.overlap.rules()).map(OldKeys::rule)
 }
 
 /// Whether one of these plugins may add parts of the request to the scope.

@@ -79,6 +79,13 @@ fn of_gateway() -> Vec<Call> {
             .query("operation", "only the routes of this operation", text())
             .json::<api::Routes>(200, "done")
             .problem(400, "a parameter breaks a rule"),
+        Call::get("/key-history", "keyHistory")
+            .summary("The key rules of this gateway and of its store")
+            .description(
+                "`oncegate overlap` reads this, and its fields may change in any release. It has the \
+                 definitions of authenticators and of built-in plugins, but not the `config` of other plugins.",
+            )
+            .json::<api::KeyHistory>(200, "done"),
         Call::post("/store/backup", "backup")
             .summary("Copy an embedded store while it works")
             .query(

@@ -13,7 +13,7 @@ use http::header::CONTENT_ENCODING;
 use http::request::Parts;
 use oncegate_plugin_host::internal::Entries;
 use oncegate_plugin_host::{self as plugin_host, Decision, Plugin};
-use oncegate_policy::routes::{MissingKey, OldRuleUse};
+use oncegate_policy::routes::{KeyRule, MissingKey, OldKeys, OldRuleUse};
 
 use super::reader::Stop;
 use super::view::view_of;
@@ -24,6 +24,7 @@ use crate::exchange::authenticate::Caller;
 use crate::exchange::keys::identity::{
     Compat, NoKey, PluginCall, PluginOutput, is_read, lacks_scope, run_plugins, scope_of,
 };
+use crate::exchange::keys::lookup::view_under;
 use crate::exchange::request::context::Context;
 use crate::exchange::request::contract::check_repeatable;
 
@@ -57,7 +58,7 @@ impl Unfinished<'_> {
         let (context, guard) = (self.context, self.context.guard());
         guard.forwards_without_scope()
             && lacks_scope(&guard.scope, &self.parts.headers)
-            && context.route.old_keys(SystemTime::now).is_none()
+            && context.route.old_keys(SystemTime::now).next().is_none()
             && context.generation.verifier(guard).is_none()
     }
 
@@ -83,7 +84,7 @@ impl Unfinished<'_> {
         };
         let narrowed = Entries::of(&output.tracking.scope, &output.view);
         // The scope of an overlap may be there.
-        let (Ok(_), None) = (narrowed, self.context.route.old_keys(SystemTime::now)) else {
+        let (Ok(_), None) = (narrowed, self.context.route.old_keys(SystemTime::now).next()) else {
             return Ok(());
         };
         if self.context.guard().forwards_without_scope() {
@@ -115,25 +116,33 @@ impl Unfinished<'_> {
         {
             return Verdict::Undecided;
         }
-        let old = context.route.old_keys(SystemTime::now);
-        let old = old.filter(|(_, counts)| *counts == OldRuleUse::Fully);
-        let old = old.map(|(old, _)| (old.rule(), &caller.details.former_principal));
         let mut verdict = None;
-        for (rule, principal) in [(context.rule(), &caller.principal)].into_iter().chain(old) {
+        let old = context.route.old_keys(SystemTime::now);
+        let old = old.filter_map(|(old, usage)| (usage == OldRuleUse::Fully).then_some(old));
+        let old: Vec<Option<&OldKeys>> = old.map(Some).collect();
+        for old in [None].into_iter().chain(old) {
+            let rule = old.map_or(context.rule(), OldKeys::rule);
             let is_frozen = |name: &String| context.generation.frozen_plugin(name).is_some();
             let frozen = rule.plugins.iter().any(is_frozen).then_some(Compat::WITH_FROZEN_PLUGINS);
             for release in [Compat::Current].into_iter().chain(frozen) {
-                let (operation, params) = (rule.operation.as_str(), self.params.to_vec());
-                let content = body.clone().unwrap_or_default();
-                let view = view_of(operation, self.parts, params, principal.clone(), content);
+                let (operation, params) = (context.operation().as_str(), self.params.to_vec());
+                let (principal, content) =
+                    (caller.principal.clone(), body.clone().unwrap_or_default());
+                let view = Arc::new(view_of(operation, self.parts, params, principal, content));
+                let view = match old {
+                    Some(old) => view_under(old, &caller.details, &view),
+                    None => Some(view),
+                };
+                let Some(view) = view else { continue };
                 let found = if body.is_some() && self.needs_body() && may_be_large(&view) {
-                    let plugins = rule.plugins.to_vec();
+                    let old = old.cloned();
                     let running = move |context: Context, view: Arc<plugin_host::Request>| async move {
-                        run(&context, &plugins, view, release, true).await
+                        let rule = old.as_ref().map_or(context.rule(), OldKeys::rule);
+                        run(&context, rule, view, release, true).await
                     };
                     context.read_on_pool(&view, running).await
                 } else {
-                    run(context, rule.plugins, Arc::new(view), release, body.is_some()).await
+                    run(context, rule, view, release, body.is_some()).await
                 };
                 match found {
                     key @ Verdict::Key(_) if verdict.is_none() => return key,
@@ -154,7 +163,7 @@ impl Unfinished<'_> {
 
 async fn run(
     context: &Context,
-    plugins: &[String],
+    rule: KeyRule<'_>,
     view: Arc<plugin_host::Request>,
     release: Compat,
     has_body: bool,
@@ -164,7 +173,8 @@ async fn run(
     let is_compressed = view.headers.contains_key(CONTENT_ENCODING);
     let mut is_undecided = !has_body
         && is_compressed
-        && plugins
+        && rule
+            .plugins
             .iter()
             .filter_map(|name| generation.plugin(name))
             .any(|plugin| plugin.manifest().needs.body);
@@ -175,7 +185,7 @@ async fn run(
             context.record_attributes(plugin, &[("bypass".to_owned(), why.clone())]);
         }
     };
-    match run_plugins(generation, context.guard(), plugins, &view, release, observe).await {
+    match run_plugins(generation, context.guard(), rule, &view, release, observe).await {
         _ if is_undecided => Verdict::Undecided,
         Ok(output) => Verdict::Key(Box::new(output)),
         Err(NoKey::Rejected(problem) | NoKey::Refused(problem)) => Verdict::Refused(problem),

@@ -13,6 +13,7 @@ use crate::base::pass_reason::PassReason;
 use crate::base::problem::Problem;
 use crate::exchange::authenticate::{Caller, count_refusal};
 use crate::exchange::keys::identity::CallerDetails;
+use crate::rules::auth::{Authenticated, Tenant};
 
 /// The longest body that is searched for a key.
 const BODY_BYTES_MAX: usize = 64 << 10;
@@ -24,9 +25,12 @@ pub(super) async fn stop(
     reader: &mut BodyReader,
 ) -> Stop {
     // A plugin that makes its key from the caller would find none without one.
-    let somebody = Some("unauthenticated".to_owned());
-    let details = CallerDetails { former_principal: somebody.clone(), ..CallerDetails::default() };
-    let caller = Caller { principal: somebody, details, refusal: None };
+    let somebody =
+        Authenticated { principal: "unauthenticated".to_owned(), tenant: Tenant::default() };
+    let auths = request.context.guard().auths();
+    let former = auths.map(|name| (name.to_owned(), Some(somebody.clone()))).collect();
+    let details = CallerDetails { former, ..CallerDetails::default() };
+    let caller = Caller { principal: Some(somebody.principal), details, refusal: None };
     let request = Unfinished { caller: &caller, ..*request };
     if let Some(why) = reason_to_pass(&request, reader).await {
         return Stop::Unprotected(why);

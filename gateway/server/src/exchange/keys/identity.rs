@@ -24,7 +24,7 @@ pub(crate) use self::derivation::{
 };
 pub(crate) use self::fingerprint_parts::compared_parts;
 pub(crate) use self::plugins::{
-    NoKey, PluginCall, is_transient, run_plugins, run_plugins_and_record,
+    NoKey, PluginCall, fails_every_time, is_transient, run_plugins, run_plugins_and_record,
 };
 pub(crate) use self::reads::is_read;
 pub(crate) use self::scope::{lacks_scope, scope_of};

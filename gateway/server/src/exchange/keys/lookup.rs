@@ -5,7 +5,7 @@
 //!
 //! | what differs | when | listed in |
 //! |---|---|---|
-//! | the route's key rule | during its `overlap` | [`outputs`] |
+//! | the route's key rule | during each `overlap` | [`outputs`] |
 //! | the plugins' output | a plugin names an earlier one, has got an [`optional_scope`], or a release had another | [`outputs`], [`earlier_releases`] |
 //! | the caller's tenant | the authenticator had fewer entries in `tenant` | [`tenants`] |
 //! | the secret | `secrets.fingerprint_former` is set | [`candidates`] |
@@ -45,8 +45,8 @@ use oncegate_policy::routes::OnStoreError;
 
 pub(crate) use self::by_key::{callers_for_scope, identities_for_key};
 use self::candidates::{Candidates, Identities};
-pub(crate) use self::outputs::Input;
 use self::outputs::Purpose;
+pub(crate) use self::outputs::{Input, view_under};
 #[cfg(test)]
 pub(crate) use self::plan::Access;
 pub(crate) use self::plan::{Plan, PlannedRecord, Receipt};
@@ -108,7 +108,7 @@ pub(crate) async fn fingerprints(
 async fn list(input: Input<'_>) -> Result<Identities, NoKey> {
     let Input { context, view, .. } = input;
     let has_one_secret = context.generation.former_secret.is_none();
-    match run_plugins_and_record(context, context.rule().plugins, view).await {
+    match run_plugins_and_record(context, context.rule(), view).await {
         Ok(output) if has_one_secret && outputs::is_only_output(input, &output) => {
             candidates::of_one(context, output)
         }
@@ -166,7 +166,7 @@ async fn all_fingerprints(input: Input<'_>) -> Result<Vec<(Identity, Fingerprint
     for view in [Some(input.view), redirected.as_ref()].into_iter().flatten() {
         let input = Input { view, ..input };
         let purpose = Purpose::Fingerprints;
-        let output = purpose.run(input.context, input.context.rule().plugins, view).await;
+        let output = purpose.run(input.context, input.context.rule(), view).await;
         match outputs::all(input, output, purpose).await {
             Ok(outputs) => candidates::add_fingerprints(input.context, &outputs, &mut all),
             Err(NoKey::Failed(problem)) if is_transient(&problem) => {

@@ -118,6 +118,7 @@ mod tests {
             plugins: &[],
             scope: &scope,
             fingerprint: &fingerprint,
+            only_forms: false,
         };
         let used = |operation: &str, scope: String, fields: &[TenantField]| ScopeUse {
             operation: operation.to_owned(),

@@ -167,9 +167,10 @@ fn profiles(ours: &Profile, theirs: &Profile, report: &mut impl FnMut(String, bo
 
 fn is_dangerous(title: &str, setting: &str, one: &Part, other: &Part) -> bool {
     let is_open_route = title.starts_with("route") && !one.affects_guards && !other.affects_guards;
-    // During an overlap, an execution holds the records of both rules.
+    // During an overlap, an execution holds the records of all its rules.
     let overlaps = |new: &Part, old: &Part| {
-        new.former_rule.is_some() && new.former_rule.as_ref() == old.settings.get(KEY_RULE)
+        let mut rules = new.former_rule.iter().chain(&new.earlier_rules);
+        rules.any(|rule| Some(rule) == old.settings.get(KEY_RULE))
     };
     let is_bridged = overlaps(one, other) || overlaps(other, one);
     let is_covered = is_bridged && [KEY_RULE, "overlap"].contains(&setting);

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use oncegate_core::hex;
 use oncegate_policy::definitions::{AuthMethod, Component, PluginSpec};
 use oncegate_policy::matching::RouteIndex;
-use oncegate_policy::routes::{Overlap, ProfileFields, ProfileText, Profiled, Route};
+use oncegate_policy::routes::{ProfileFields, ProfileText, Profiled, Route};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -43,8 +43,11 @@ pub(super) struct Part {
     pub(super) options: BTreeMap<String, String>,
     /// Whether it is a route that guards requests, or could take some from a guarded one.
     pub(super) affects_guards: bool,
-    /// The key rule of its overlap.
+    /// The key rule of its latest overlap.
     pub(super) former_rule: Option<String>,
+    /// The key rules of its other overlaps. Releases up to 0.5.0 have none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) earlier_rules: Vec<String>,
 }
 
 impl Profile {
@@ -128,14 +131,12 @@ impl Part {
         part.settings.insert("upstream".to_owned(), upstream.name.clone());
         if let (Some(guard), Some(epoch)) = (guard, epoch::of_route(generation, route)) {
             part.settings.insert(KEY_RULE.to_owned(), epoch.short_without_secrets());
-            let until = match &guard.overlap {
-                Overlap::Until(old) => {
-                    let former = epoch::of_old(generation, route, old);
-                    part.former_rule = Some(former.short_without_secrets());
-                    epoch::format_time(old.until)
-                }
-                Overlap::Unsaid | Overlap::Forget => "none".to_owned(),
-            };
+            let rules = guard.overlap.rules();
+            let former = |old| epoch::of_old(generation, route, old).short_without_secrets();
+            part.earlier_rules = rules.iter().map(former).collect();
+            part.former_rule = part.earlier_rules.pop();
+            let ends: Vec<String> = rules.iter().map(|old| epoch::format_time(old.until)).collect();
+            let until = if ends.is_empty() { "none".to_owned() } else { ends.join(", ") };
             part.settings.insert("overlap".to_owned(), until);
         }
         part

@@ -1,33 +1,60 @@
 //! The routes before a change: their epochs, and which requests they matched.
 
 use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use oncegate_policy::matching::{Matcher, RouteIndex, RouteMatch};
+use oncegate_config::format::quoted;
+use oncegate_policy::matching::{Matcher, PathPattern, RouteIndex, RouteMatch};
 use oncegate_policy::routes::{
-    FingerprintRule, Guard, PolicySet, Route, ScopeSource, record_lifetime,
+    FingerprintRule, Guard, KeyRule, PolicySet, Route, ScopeSource, record_lifetime,
 };
 use serde::{Deserialize, Serialize};
 
-use super::{Epoch, of_overlap, of_route};
+use super::definitions::Definitions;
+use super::{Epoch, of_overlaps, of_route};
 use crate::rules::generation::Generation;
 
 /// A guarded route before the change.
 pub(super) struct PreviousRoute {
     pub(super) operation: String,
     pub(super) epoch: Epoch,
-    pub(super) overlap: Option<PreviousOverlap>,
+    /// The oldest first.
+    pub(super) overlaps: Vec<PreviousOverlap>,
     /// [`record_lifetime`]. Releases up to 0.3.0 do not store it.
     pub(super) record_lifetime: Option<Duration>,
     /// See [`refusal_period`].
     pub(super) refusal_period: Duration,
     pub(super) words: PolicyText,
-    /// Whether its authenticator has changed.
-    pub(super) other_auth: bool,
+    /// The definitions that `words` and the overlaps name. Only a stored policy has them.
+    pub(super) definitions: Arc<Definitions>,
+    /// Whether its authenticator is known never to have identified a caller.
+    pub(super) has_dead_auth: bool,
     pub(super) endpoints: Vec<String>,
 }
 
 impl PreviousRoute {
+    /// The overlaps that have not ended.
+    pub(super) fn running(&self, now: SystemTime) -> impl Iterator<Item = &PreviousOverlap> {
+        self.overlaps.iter().filter(move |old| now < old.until)
+    }
+
+    /// The overlaps that have ended, but whose fingerprint is still in records that the route finds. Each comes with
+    /// the time when the last of those expires.
+    pub(super) fn lingering(
+        &self,
+        today: &Guard,
+        now: SystemTime,
+    ) -> Vec<(&PreviousOverlap, SystemTime)> {
+        let is_looked_up = |ended: &PreviousOverlap| {
+            let mut in_use = self.running(now).map(|old| &old.epoch).chain([&self.epoch]);
+            in_use.any(|epoch| ended.epoch.differing_parts(epoch).eq(["fingerprint"]))
+        };
+        let ended = self.overlaps.iter().filter(|old| old.until <= now && is_looked_up(old));
+        let ended = ended.map(|old| (old, old.until + self.record_lifetime(today)));
+        ended.filter(|(_, last)| now < *last).collect()
+    }
+
     /// How long its records can live. If that was not stored, the times of `today` are the best guess.
     pub(super) fn record_lifetime(&self, today: &Guard) -> Duration {
         self.record_lifetime.unwrap_or_else(|| record_lifetime(today).max(self.refusal_period))
@@ -47,24 +74,45 @@ pub(super) fn endpoints(route: &Route) -> Vec<String> {
 pub(super) struct PreviousOverlap {
     pub(super) until: SystemTime,
     pub(super) epoch: Epoch,
+    /// Releases up to 0.5.0 do not store them.
+    pub(super) words: Option<PolicyText>,
 }
 
-/// The key settings of a route, in policy syntax.
+/// The key settings of a route or an overlap, in policy syntax.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct PolicyText {
     pub(super) plugins: Vec<String>,
     pub(super) scope: String,
     pub(super) fingerprint: String,
+    /// Releases up to 0.5.0 neither write nor read this and the next fields.
+    pub(super) only_forms: Option<bool>,
+    pub(super) path: Option<String>,
+    /// In milliseconds.
+    pub(super) retention: Option<u64>,
 }
 
 impl PolicyText {
-    pub(super) fn of(guard: &Guard) -> Self {
+    pub(super) fn of(rule: KeyRule<'_>, path: &PathPattern, retention: Duration) -> Self {
         Self {
-            plugins: guard.plugins.clone(),
-            scope: scope_toml(&guard.scope),
-            fingerprint: fingerprint_toml(&guard.fingerprint),
+            plugins: rule.plugins.to_vec(),
+            scope: scope_toml(rule.scope),
+            fingerprint: fingerprint_toml(rule.fingerprint),
+            only_forms: Some(rule.only_forms),
+            path: Some(path.as_str().to_owned()),
+            retention: u64::try_from(retention.as_millis()).ok(),
         }
     }
+}
+
+/// The overlaps of a route, also those that have ended.
+pub(super) fn overlaps_of(generation: &Generation, route: &Route) -> Vec<PreviousOverlap> {
+    let Some(guard) = &route.guard else { return Vec::new() };
+    let overlaps = of_overlaps(generation, route).into_iter().map(|(old, epoch)| {
+        let path = old.path.as_ref().unwrap_or(&route.matcher.path);
+        let words = PolicyText::of(old.rule(), path, old.retention.unwrap_or(guard.retention));
+        PreviousOverlap { until: old.until, epoch, words: Some(words) }
+    });
+    overlaps.collect()
 }
 
 /// All routes before the change, guarded or not.
@@ -76,21 +124,20 @@ pub(super) struct PreviousRoutes {
 }
 
 impl PreviousRoutes {
-    pub(super) fn of(before: &Generation, after: &Generation) -> Self {
+    pub(super) fn of(before: &Generation) -> Self {
+        let definitions = Arc::default();
         let former = |route: &Route| {
             let guard = route.guard.as_ref()?;
-            let auth =
-                |generation: &Generation| generation.policy.auths.get(guard.scope.auth()?).cloned();
-            let overlap =
-                of_overlap(before, route).map(|(until, epoch)| PreviousOverlap { until, epoch });
+            let is_dead = |auth| before.new_auths.has_never_worked(auth);
             Some(PreviousRoute {
                 operation: route.operation.to_string(),
                 epoch: of_route(before, route)?,
-                overlap,
+                overlaps: overlaps_of(before, route),
                 record_lifetime: Some(record_lifetime(guard)),
                 refusal_period: refusal_period(guard),
-                words: PolicyText::of(guard),
-                other_auth: auth(before) != auth(after),
+                words: PolicyText::of(route.key_rule()?, &route.matcher.path, guard.retention),
+                definitions: Arc::clone(&definitions),
+                has_dead_auth: guard.scope.auth().is_some_and(is_dead),
                 endpoints: endpoints(route),
             })
         };
@@ -109,6 +156,10 @@ impl PreviousRoutes {
             }
         }
         Self { routes, matcher, guarded, operations }
+    }
+
+    pub(super) fn guarded(&self) -> impl Iterator<Item = &PreviousRoute> {
+        self.routes.iter().filter_map(|(_, former)| former.as_ref())
     }
 
     /// The previous guarded routes that have this route's operation, or matched one of its requests.
@@ -153,13 +204,14 @@ fn scope_toml(scope: &ScopeSource) -> String {
 }
 
 fn fingerprint_toml(rule: &FingerprintRule) -> String {
-    let pointers: Vec<&str> = rule.body.ignored().iter().map(|at| at.as_str()).collect();
-    let mode = match pointers.is_empty() {
-        true => format!("mode = {:?}", rule.body.name()),
-        false => format!("mode = {:?}, ignore = {pointers:?}", rule.body.name()),
+    let list = |name: &str, items: Vec<&str>| {
+        let items: Vec<String> = items.into_iter().map(quoted).collect();
+        (!items.is_empty()).then(|| format!("{name} = [{}]", items.join(", ")))
     };
-    match rule.headers.is_empty() {
-        true => format!("{{ {mode} }}"),
-        false => format!("{{ {mode}, headers = {:?} }}", rule.headers),
-    }
+    let fields = [
+        Some(format!("mode = {:?}", rule.body.name())),
+        list("ignore", rule.body.ignored().iter().map(|at| at.as_str()).collect()),
+        list("headers", rule.headers.iter().map(String::as_str).collect()),
+    ];
+    format!("{{ {} }}", fields.into_iter().flatten().collect::<Vec<_>>().join(", "))
 }

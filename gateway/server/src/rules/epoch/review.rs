@@ -5,19 +5,16 @@
 //! ([`super::stored`]).
 
 use std::collections::HashSet;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use oncegate_config::error::{Problem, Problems};
 use oncegate_policy::routes::{Guard, OldKeys, Overlap, Route};
 
-use super::advice::advice;
+use super::advice::{self, RUNS_AGAIN};
 use super::previous::{PreviousOverlap, PreviousRoute, PreviousRoutes};
 use super::removed::removed_guards;
-use super::{Epoch, ended_overlaps, format_time, guarded, of_old};
+use super::{Epoch, ended_overlaps, format_time, guarded, of_overlaps};
 use crate::rules::generation::Generation;
-
-/// An advised overlap is this much longer than needed, so that there is time to roll it out.
-const ADVICE_RESERVE: Duration = Duration::from_secs(15 * 60);
 
 /// The effect of a change of policies on keys that may still be retried.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -49,6 +46,22 @@ impl Review {
         !self.problems.is_empty() && self.problems.iter().all(|one| fields.contains(&one.field))
     }
 
+    /// Whether `oncegate overlap` solves one of the problems.
+    pub(crate) fn needs_overlap(&self) -> bool {
+        self.problems.iter().any(|one| one.rule.ends_with(RUNS_AGAIN))
+    }
+
+    /// Ends the problems with `command`, if that solves one of them. See [`super::overlap_command`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn advising(mut self, command: &str) -> Self {
+        if self.needs_overlap() {
+            let rule = format!("To keep the earlier keys, run: {command}");
+            self.problems.push(Problem { file: None, field: String::new(), rule });
+        }
+        self
+    }
+
     /// The notes, or every problem.
     pub fn accepted(self) -> Result<Vec<String>, Problems> {
         Problems::of(self.problems).map_or(Ok(self.notes), Err)
@@ -74,19 +87,19 @@ pub(super) fn compare(
     now: SystemTime,
 ) -> Review {
     let mut review = Review { problems: Vec::new(), notes: ended_overlaps(after, now) };
-    let before = PreviousRoutes::of(before, after);
+    let before = PreviousRoutes::of(before);
     for (route, guard, epoch) in guarded(after) {
         for former in before.predecessors(&after.policy, route) {
             let (epoch, records_until) = (&epoch, now + former.record_lifetime(guard));
             let change =
                 RouteChange { former, records_until, after, route, guard, epoch, trigger, now };
             match change.check() {
-                Ok(note) => review.notes.extend(note),
+                Ok(notes) => review.notes.extend(notes),
                 Err(rule) => review.problems.push(problem(route, rule)),
             }
         }
     }
-    review
+    review.deduplicated()
 }
 
 pub(super) fn problem(route: &Route, rule: String) -> Problem {
@@ -97,10 +110,10 @@ fn field_of(operation: &str) -> String {
     format!("route `{operation}`")
 }
 
-/// Says what is wrong if the route stops finding the records of its old rule before the last of them
+/// Says what is wrong if the route stops finding the records of an old rule before the last of them
 /// expires, at `records_until`.
-pub(super) fn shortfall(route: &Route, records_until: SystemTime) -> Option<String> {
-    route.old_keys(|| records_until).is_none().then(|| {
+pub(super) fn shortfall(route: &Route, old: &OldKeys, records_until: SystemTime) -> Option<String> {
+    route.use_of(old, records_until).is_none().then(|| {
         format!(
             "records of the old rule can live until {}: a retry that comes after the overlap can run again",
             format_time(records_until)
@@ -132,147 +145,105 @@ pub(super) struct RouteChange<'a> {
 }
 
 impl RouteChange<'_> {
-    /// `Ok` allows the change, possibly with a note. `Err` says why it is refused.
-    pub(super) fn check(&self) -> Result<Option<String>, String> {
-        if self.epoch.extends(&self.former.epoch) {
-            return self.unchanged();
-        }
+    /// `Ok` allows the change, possibly with notes. `Err` says why it is refused.
+    ///
+    /// The route must still find the records of its former rule, and of each overlap that is running.
+    pub(super) fn check(&self) -> Result<Vec<String>, String> {
+        let is_changed = !self.epoch.extends(&self.former.epoch);
         let changes = self.epoch.changes(&self.former.epoch).join("; ");
-        match self.overlap() {
-            Overlap::Forget => Ok(Some(format!(
-                "route `{}`: {changes}: overlap is \"none\", so a retry of an earlier key runs again",
-                self.route.operation
-            ))),
-            // During an overlap, records are also written by the old rule, so a return to it loses no
-            // key.
-            Overlap::Unsaid
-                if self.running().is_some_and(|old| old.epoch.is_compatible_with(self.epoch)) =>
-            {
-                Ok(None)
+        let mut running: Vec<&PreviousOverlap> = self.former.running(self.now).collect();
+        let mut notes = Vec::new();
+        // A rollback ignores "none": that gave up the keys of an earlier change, not those made since.
+        if self.guard.overlap == Overlap::Forget && self.trigger != Trigger::Rollback {
+            let note =
+                format!("{changes}: overlap is \"none\", so a retry of an earlier key runs again");
+            return Ok(self.of_route(is_changed.then_some(note)));
+        }
+        let declared = self.declared();
+        let covering = |epoch: &Epoch| {
+            let covering = declared.iter().filter(|(_, own)| own.extends(epoch));
+            covering.map(|(old, _)| *old).max_by_key(|old| old.until)
+        };
+        if is_changed {
+            let returned_to = running.iter().position(|old| self.epoch.extends(&old.epoch));
+            match (covering(&self.former.epoch), returned_to) {
+                (Some(old), _) => notes.push(self.overlapping(old, &changes)?),
+                // That rule has applied all the time since, so it has the records of the later ones.
+                (None, Some(position)) => running.truncate(position),
+                (None, None) if !running.is_empty() && self.corrects_dead_auth() => notes.push(format!(
+                    "{changes}: the earlier authenticator has never identified a caller, so it needs no overlap"
+                )),
+                (None, None) => return Err(self.refusal(&changes)),
             }
-            Overlap::Unsaid => Err(format!(
-                "{changes}: a retry of an earlier key would run again. {}",
-                self.advice()
-            )),
-            Overlap::Until(old) => self.overlapping(old, &changes),
+        }
+        for earlier in running.into_iter().filter(|old| !self.epoch.extends(&old.epoch)) {
+            let was = format_time(earlier.until);
+            let Some(old) = covering(&earlier.epoch) else {
+                return Err(format!(
+                    "the overlap of an earlier change runs until {was}, and `overlap` no longer describes it: {RUNS_AGAIN}"
+                ));
+            };
+            if old.until < earlier.until {
+                notes.push(format!(
+                    "its overlap now ends at {}, and not at {was}",
+                    format_time(old.until)
+                ));
+            }
+        }
+        for (ended, last) in self.former.lingering(self.guard, self.now) {
+            if covering(&ended.epoch).is_none() && !self.epoch.extends(&ended.epoch) {
+                notes.push(format!(
+                    "its overlap was removed, but records with the old fingerprint can live until {}: their retries get 422. Put the overlap back until then",
+                    format_time(last)
+                ));
+            }
+        }
+        Ok(self.of_route(notes))
+    }
+
+    fn of_route(&self, notes: impl IntoIterator<Item = String>) -> Vec<String> {
+        let field = field_of(self.route.operation.as_str());
+        notes.into_iter().map(|note| format!("{field}: {note}")).collect()
+    }
+
+    fn corrects_dead_auth(&self) -> bool {
+        self.former.has_dead_auth && self.epoch.differing_parts(&self.former.epoch).eq(["scope"])
+    }
+
+    fn refusal(&self, changes: &str) -> String {
+        match advice::for_settings(self.epoch, &self.former.epoch) {
+            Some(advice) => format!("{changes}: {RUNS_AGAIN}. {advice}"),
+            None if self.guard.overlap.rules().is_empty() => format!("{changes}: {RUNS_AGAIN}"),
+            None => format!("{changes}, and `overlap` does not cover that: {RUNS_AGAIN}"),
         }
     }
 
-    /// The route's `overlap`. A rollback ignores `"none"`: that gave up the keys of an earlier change,
-    /// not those made since.
-    fn overlap(&self) -> &Overlap {
-        match (self.trigger, &self.guard.overlap) {
-            (Trigger::Rollback, Overlap::Forget) => &Overlap::Unsaid,
-            (Trigger::Reload | Trigger::Rollback | Trigger::Start, overlap) => overlap,
-        }
-    }
-
-    /// The epoch is unchanged, but a running overlap must not be dropped silently.
-    fn unchanged(&self) -> Result<Option<String>, String> {
-        let Some(running) = self.running() else { return Ok(self.dropped_fingerprint()) };
-        let (until, kept) = match self.overlap() {
-            Overlap::Until(old) => (old.until, self.declared(old).covers(&running.epoch)),
-            Overlap::Forget => return Ok(None),
-            Overlap::Unsaid => (running.until, false),
-        };
-        if !kept {
-            return Err(format!(
-                "the overlap with what it said before runs until {}: keep it until then, or set overlap = \"none\" to forget those keys",
-                format_time(running.until)
-            ));
-        }
-        let shorter = until < running.until;
-        Ok(shorter.then(|| {
-            format!(
-                "route `{}`: its overlap now ends at {}, and not at {}",
-                self.route.operation,
-                format_time(until),
-                format_time(running.until)
-            )
-        }))
-    }
-
-    /// Records from an overlap of the fingerprint alone have the old one, also after its end. Warns if
-    /// the route no longer names it.
-    fn dropped_fingerprint(&self) -> Option<String> {
-        let ended = self.former.overlap.as_ref()?;
-        let is_dropped = match self.overlap() {
-            Overlap::Until(old) => !self.declared(old).covers(&ended.epoch),
-            Overlap::Unsaid => true,
-            Overlap::Forget => false,
-        };
-        let is_of_fingerprint = ended.epoch.differing_parts(self.epoch).eq(["fingerprint"]);
-        let last = ended.until + self.former.record_lifetime(self.guard);
-        (is_dropped && is_of_fingerprint && self.now < last).then(|| {
-            format!(
-                "route `{}`: its overlap was removed, but records with the old fingerprint can live until {}: their retries get 422. Put the overlap back until then",
-                self.route.operation,
-                format_time(last)
-            )
-        })
-    }
-
-    fn overlapping(&self, old: &OldKeys, changes: &str) -> Result<Option<String>, String> {
-        let (declared, was) = (self.declared(old), &self.former.epoch);
-        if !declared.covers(was) {
-            let wrong = declared.differing_parts(was).map(|name| {
-                format!("its {name} is {}, and was {}", declared.describe(name), was.describe(name))
-            });
-            return Err(format!(
-                "{changes}; and `overlap` is not what it said before: {}. {}",
-                wrong.collect::<Vec<_>>().join("; "),
-                self.advice()
-            ));
-        }
-        if let Some(running) = self.running() {
-            return Err(format!(
-                "{changes}, while the overlap of an earlier change runs until {}: wait until then, or set overlap = \"none\" to forget the keys of both",
-                format_time(running.until)
-            ));
-        }
-        let left = old.until.duration_since(self.now).unwrap_or_default();
+    /// Checks the end of the overlap that covers the change, and returns the note about it.
+    fn overlapping(&self, old: &OldKeys, changes: &str) -> Result<String, String> {
+        let (left, until) =
+            (old.until.duration_since(self.now).unwrap_or_default(), format_time(old.until));
         if left.is_zero() {
-            return Err(format!(
-                "{changes}; and `overlap.until` ({}) is over",
-                format_time(old.until)
-            ));
+            return Err(format!("{changes}; and `overlap.until` ({until}) is over: {RUNS_AGAIN}"));
         }
         if let Some(retries) = self.guard.client_retries_for.filter(|retries| left < *retries) {
             return Err(format!(
-                "{changes}; and `overlap.until` must be at least `client_retries_for` ({}) from now, {}, not {}",
+                "{changes}; and `overlap.until` must be at least `client_retries_for` ({}) from now, {}, not {until}: {RUNS_AGAIN}",
                 humantime::format_duration(retries),
                 format_time(self.now + retries),
-                format_time(old.until)
             ));
         }
-        let note = shortfall(self.route, self.records_until).map(|what| format!(", but {what}"));
-        let note = note.unwrap_or_default();
-        Ok(Some(format!(
-            "route `{}`: {changes}: what it said before counts until {}{note}",
-            self.route.operation,
-            format_time(old.until)
-        )))
+        let note =
+            shortfall(self.route, old, self.records_until).map(|what| format!(", but {what}"));
+        Ok(format!("{changes}: earlier keys are found until {until}{}", note.unwrap_or_default()))
     }
 
-    /// The epoch that the route's `overlap` declares.
-    fn declared(&self, old: &OldKeys) -> Epoch {
-        let declared = of_old(self.after, self.route, old);
-        match self.trigger {
-            Trigger::Reload | Trigger::Rollback => declared,
-            Trigger::Start => declared.lasting(),
-        }
-    }
-
-    fn advice(&self) -> String {
-        let last_retry = self.now + self.guard.client_retries_for.unwrap_or_default();
-        // Requests that are running now get their final records later.
-        let running = self.route.upstream_timeout + self.guard.lease;
-        let until = self.records_until.max(last_retry) + running + ADVICE_RESERVE;
-        advice(self.former, self.after, (self.guard, self.epoch), until)
-    }
-
-    /// The previous route's overlap, if it has not ended.
-    fn running(&self) -> Option<&PreviousOverlap> {
-        self.former.overlap.as_ref().filter(|old| self.now < old.until)
+    /// The route's overlaps, with the epochs that they declare.
+    fn declared(&self) -> Vec<(&OldKeys, Epoch)> {
+        let declared = of_overlaps(self.after, self.route).into_iter();
+        let compared = |(old, epoch): (_, Epoch)| match self.trigger {
+            Trigger::Reload | Trigger::Rollback => (old, epoch),
+            Trigger::Start => (old, epoch.lasting()),
+        };
+        declared.map(compared).collect()
     }
 }

@@ -6,6 +6,7 @@
 //! only cause a warning. Gateways of other services, recognised by their upstreams, are ignored.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use oncegate_core::hex;
@@ -18,14 +19,16 @@ use oncegate_policy::routes::{
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+use super::definitions::Definitions;
 use super::policy_history::{SecretMarks, Usage, in_force};
 use super::previous::{
-    PolicyText, PreviousOverlap, PreviousRoute, PreviousRoutes, endpoints, refusal_period,
+    PolicyText, PreviousOverlap, PreviousRoute, PreviousRoutes, endpoints, overlaps_of,
+    refusal_period,
 };
 use super::removed::{self, RemovedGuards};
 use super::review::{Review, RouteChange, Trigger, problem, shortfall};
 use super::versions::BUILTIN_VERSION;
-use super::{Epoch, TenantSetting, ended_overlaps, format_time, guarded, of_overlap, of_route};
+use super::{Epoch, TenantSetting, ended_overlaps, format_time, guarded, of_overlaps, of_route};
 use crate::base::clock::{from_seconds, since_1970};
 use crate::base::fingerprint::FINGERPRINT_PLAIN;
 use crate::rules::generation::Generation;
@@ -38,6 +41,9 @@ pub(crate) struct StoredRules {
     plugin_secrets: String,
     secrets: SecretMarks,
     routes: Vec<StoredRoute>,
+    /// Releases up to 0.5.0 neither write nor read them.
+    #[serde(default)]
+    pub(super) definitions: Definitions,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -52,8 +58,12 @@ struct StoredRoute {
 struct StoredGuard {
     operation: String,
     epoch: Epoch,
-    /// The end of the overlap in seconds since 1970, and its epoch.
+    /// The end of the latest overlap in seconds since 1970, and its epoch.
     overlap: Option<(u64, Epoch)>,
+    /// All overlaps in that form, the oldest first, and their settings. Releases up to 0.5.0 neither write nor read
+    /// them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    overlaps: Vec<(u64, Epoch, PolicyText)>,
     /// In seconds. Only releases up to 0.3.0 read it.
     retention_max: u64,
     /// [`refusal_period`], in seconds.
@@ -79,6 +89,20 @@ pub(crate) struct ScopeUse {
     pub(crate) record_lifetime: u64,
 }
 
+impl StoredGuard {
+    fn overlaps(&self) -> Vec<PreviousOverlap> {
+        let all = self.overlaps.iter().map(|(until, epoch, words)| (until, epoch, Some(words)));
+        let only = self.overlap.iter().filter(|_| self.overlaps.is_empty());
+        let overlap =
+            |(until, epoch, words): (&u64, &Epoch, Option<&PolicyText>)| PreviousOverlap {
+                until: from_seconds(*until),
+                epoch: epoch.clone(),
+                words: words.cloned(),
+            };
+        all.chain(only.map(|(until, epoch)| (until, epoch, None))).map(overlap).collect()
+    }
+}
+
 impl StoredRoute {
     fn matcher(&self) -> Option<RouteMatch> {
         let path = PathPattern::parse(&self.path).ok()?;
@@ -90,16 +114,19 @@ impl StoredRules {
     pub(crate) fn of(generation: &Generation) -> Self {
         let routes = generation.policy.routes.iter().map(|route| {
             let guard = route.guard.as_ref().and_then(|guard| {
-                let overlap = of_overlap(generation, route)
-                    .map(|(until, epoch)| (since_1970(until).as_secs(), epoch.lasting()));
+                let overlaps = overlaps_of(generation, route).into_iter().filter_map(|old| {
+                    Some((since_1970(old.until).as_secs(), old.epoch.lasting(), old.words?))
+                });
+                let overlaps: Vec<_> = overlaps.collect();
                 Some(StoredGuard {
                     operation: route.operation.to_string(),
                     epoch: of_route(generation, route)?.lasting(),
-                    overlap,
+                    overlap: overlaps.last().map(|(until, epoch, _)| (*until, epoch.clone())),
+                    overlaps,
                     retention_max: guard.retention_max.as_secs(),
                     known_for: refusal_period(guard).as_secs(),
                     record_lifetime: Some(record_lifetime(guard).as_secs()),
-                    words: PolicyText::of(guard),
+                    words: PolicyText::of(route.key_rule()?, &route.matcher.path, guard.retention),
                     endpoints: endpoints(route),
                     is_shadow: Some(guard.mode == Mode::Shadow),
                     has_variants: guard.matches_variants,
@@ -118,6 +145,7 @@ impl StoredRules {
             plugin_secrets: generation.plugin_secret_marks().to_owned(),
             secrets: secrets_of(generation),
             routes: routes.collect(),
+            definitions: Definitions::of(generation),
         }
     }
 
@@ -146,8 +174,10 @@ impl StoredRules {
     pub(crate) fn scopes(&self) -> Vec<ScopeUse> {
         let mut all = Vec::new();
         for guard in self.guards() {
-            let overlap = guard.overlap.as_ref().map(|(until, epoch)| (Some(*until), epoch));
-            for (until, epoch) in [(None, &guard.epoch)].into_iter().chain(overlap) {
+            let overlaps = guard.overlaps();
+            let overlaps =
+                overlaps.iter().map(|old| (Some(since_1970(old.until).as_secs()), &old.epoch));
+            for (until, epoch) in [(None, &guard.epoch)].into_iter().chain(overlaps) {
                 all.push(ScopeUse {
                     operation: epoch.describe("operation").to_owned(),
                     setting: epoch.tenant_setting(),
@@ -157,6 +187,10 @@ impl StoredRules {
             }
         }
         all
+    }
+
+    pub(super) fn operations(&self) -> impl Iterator<Item = &str> {
+        self.guards().map(|guard| guard.operation.as_str())
     }
 
     fn guards(&self) -> impl Iterator<Item = &StoredGuard> {
@@ -188,25 +222,30 @@ impl StoredRules {
         let now = secrets_of(after);
         // Compatible secrets lose no keys, so they count as equal.
         let known = now.is_compatible_with(&self.secrets);
-        let with_current_secret =
-            |epoch: Epoch| if known { epoch.with_secret(&now.current) } else { epoch };
-        let former = |guard: StoredGuard| PreviousRoute {
-            operation: guard.operation,
-            epoch: with_current_secret(guard.epoch),
-            overlap: guard.overlap.map(|(until, epoch)| PreviousOverlap {
-                until: from_seconds(until),
-                epoch: with_current_secret(epoch),
-            }),
-            record_lifetime: guard.record_lifetime.map(Duration::from_secs),
-            refusal_period: Duration::from_secs(guard.known_for),
-            words: guard.words,
-            other_auth: false,
-            endpoints: guard.endpoints,
+        self.previous(|epoch| if known { epoch.with_secret(&now.current) } else { epoch })
+    }
+
+    /// `adjust` is applied to every epoch.
+    pub(super) fn previous(self, adjust: impl Fn(Epoch) -> Epoch) -> PreviousRoutes {
+        let definitions = Arc::new(self.definitions);
+        let former = |guard: StoredGuard, path: String| {
+            let adjusted =
+                |old: PreviousOverlap| PreviousOverlap { epoch: adjust(old.epoch), ..old };
+            PreviousRoute {
+                overlaps: guard.overlaps().into_iter().map(adjusted).collect(),
+                operation: guard.operation,
+                epoch: adjust(guard.epoch),
+                record_lifetime: guard.record_lifetime.map(Duration::from_secs),
+                refusal_period: Duration::from_secs(guard.known_for),
+                words: PolicyText { path: Some(path), ..guard.words },
+                definitions: Arc::clone(&definitions),
+                has_dead_auth: false,
+                endpoints: guard.endpoints,
+            }
         };
-        let routes = self
-            .routes
-            .into_iter()
-            .filter_map(|route| Some((route.matcher()?, route.guard.map(former))));
+        let routes = self.routes.into_iter().filter_map(|route| {
+            Some((route.matcher()?, route.guard.map(|guard| former(guard, route.path))))
+        });
         PreviousRoutes::new(routes.collect())
     }
 
@@ -329,7 +368,7 @@ pub(crate) fn newly_guarded<'a>(
     before: &Generation,
     after: &'a Generation,
 ) -> Vec<(&'a Route, &'a Guard, Epoch)> {
-    let before = PreviousRoutes::of(before, after);
+    let before = PreviousRoutes::of(before);
     guarded(after)
         .filter(|(route, ..)| before.predecessors(&after.policy, route).is_empty())
         .collect()
@@ -337,6 +376,62 @@ pub(crate) fn newly_guarded<'a>(
 
 fn past(remembered: Vec<(Usage, StoredRules)>, after: &Generation) -> Vec<(Usage, PreviousRoutes)> {
     remembered.into_iter().map(|(used, rules)| (used, rules.before(after))).collect()
+}
+
+/// What the history has about one route.
+pub(super) struct RouteHistory<'a> {
+    /// Whether it has served with one of its present upstream endpoints.
+    has_past: bool,
+    all: Vec<(&'a Usage, &'a PreviousRoute)>,
+    /// Those whose records may still exist, each with the time when the last one expires.
+    living: Vec<(&'a Usage, &'a PreviousRoute, SystemTime)>,
+}
+
+impl<'a> RouteHistory<'a> {
+    pub(super) fn of(
+        past: &'a [(Usage, PreviousRoutes)],
+        policy: &PolicySet,
+        (route, guard): (&Route, &Guard),
+        now: SystemTime,
+    ) -> Self {
+        let mut all: Vec<(&Usage, &PreviousRoute)> = Vec::new();
+        for (used, before) in past {
+            all.extend(before.predecessors(policy, route).into_iter().map(|one| (used, one)));
+        }
+        // Gateways of other services may share the store. Their routes count only if they have the same
+        // operation, and this route has no history with its own upstream.
+        let own = endpoints(route);
+        let same_service =
+            |former: &PreviousRoute| former.endpoints.iter().any(|one| own.contains(one));
+        let has_past = all.iter().any(|(_, former)| same_service(former));
+        all.retain(|(_, former)| match has_past {
+            true => same_service(former),
+            false => former.operation == route.operation.as_str(),
+        });
+        let living = all.iter().map(|&(used, former)| {
+            (used, former, from_seconds(used.used) + former.record_lifetime(guard))
+        });
+        let living = living.filter(|(.., last_expiry)| *last_expiry > now).collect();
+        Self { has_past, all, living }
+    }
+
+    /// When the last record of a rule expires. Earlier policies with the same rule count too: they may have kept
+    /// their records for longer.
+    pub(super) fn records_until(&self, rule: &Epoch) -> Option<SystemTime> {
+        let alike =
+            self.living.iter().filter(|(_, former, _)| former.epoch.is_compatible_with(rule));
+        alike.map(|(.., last_expiry)| *last_expiry).max()
+    }
+
+    /// The predecessors that serve or have served last, and whether they did so recently enough to refuse a start.
+    pub(super) fn in_force(&self, now: SystemTime) -> (Vec<&'a PreviousRoute>, bool) {
+        let living = || self.living.iter().map(|&(used, former, _)| (used, former));
+        let recent =
+            living().filter(|(used, it)| from_seconds(used.used) + it.refusal_period > now);
+        let recent: Vec<_> = recent.collect();
+        let may_refuse = !recent.is_empty();
+        (in_force(if may_refuse { recent } else { living().collect() }), may_refuse)
+    }
 }
 
 /// Compares one route with its predecessors.
@@ -348,51 +443,26 @@ fn check(
     review: &mut Review,
 ) {
     let epoch = &epoch.lasting();
-    let mut formers: Vec<(&Usage, &PreviousRoute)> = Vec::new();
-    for (used, before) in past {
-        formers
-            .extend(before.predecessors(&after.policy, route).into_iter().map(|one| (used, one)));
-    }
-    // Gateways of other services may share the store. Their routes count only if they have the same
-    // operation, and this route has no history with its own upstream.
-    let own = endpoints(route);
-    let same_service =
-        |former: &PreviousRoute| former.endpoints.iter().any(|one| own.contains(one));
-    let has_past = formers.iter().any(|(_, former)| same_service(former));
-    formers.retain(|(_, former)| match has_past {
-        true => same_service(former),
-        false => former.operation == route.operation.as_str(),
-    });
-    let overlap_epoch = of_overlap(after, route).map(|(_, epoch)| epoch.lasting());
-    let has_served = formers.iter().any(|(_, former)| {
+    let history = RouteHistory::of(past, &after.policy, (route, guard), now);
+    let overlaps = of_overlaps(after, route).into_iter().map(|(old, it)| (old, it.lasting()));
+    let overlaps: Vec<_> = overlaps.collect();
+    let has_served = history.all.iter().any(|(_, former)| {
+        let mut pairs = former.overlaps.iter().zip(&overlaps);
         former.operation == route.operation.as_str()
             && former.epoch.is_compatible_with(epoch)
-            && match (&former.overlap, &overlap_epoch) {
-                (Some(old), Some(overlap_epoch)) => old.epoch.is_compatible_with(overlap_epoch),
-                (old, overlap_epoch) => old.is_none() && overlap_epoch.is_none(),
-            }
+            && former.overlaps.len() == overlaps.len()
+            && pairs.all(|(was, (_, is))| was.epoch.is_compatible_with(is))
     });
-    let last_expiry = |(used, former): &(&Usage, &PreviousRoute)| {
-        from_seconds(used.used) + former.record_lifetime(guard)
-    };
-    formers.retain(|former| last_expiry(former) > now);
-    // Earlier policies with the same rule count too: they may have kept their records for longer.
-    let records_until = |rule: &Epoch| {
-        let alike = formers.iter().filter(|(_, former)| former.epoch.is_compatible_with(rule));
-        alike.map(last_expiry).max()
-    };
-    let old_records_until = overlap_epoch.as_ref().filter(|_| has_served).and_then(records_until);
-    if let Some(what) = old_records_until.and_then(|until| shortfall(route, until)) {
-        review
-            .notes
-            .push(format!("route `{}`: `overlap.until` is too early: {what}", route.operation));
+    for (old, epoch) in overlaps.iter().filter(|_| has_served) {
+        let too_early = history.records_until(epoch).and_then(|last| shortfall(route, old, last));
+        review.notes.extend(too_early.map(|what| {
+            format!("route `{}`: `overlap.until` is too early: {what}", route.operation)
+        }));
     }
-    let mut recent = formers.clone();
-    recent.retain(|(used, former)| from_seconds(used.used) + former.refusal_period > now);
-    let may_refuse = !recent.is_empty();
-    for former in in_force(if may_refuse { recent } else { formers.clone() }) {
+    let ((formers, may_refuse), has_past) = (history.in_force(now), history.has_past);
+    for former in formers {
         let (records_until, trigger) =
-            (records_until(&former.epoch).unwrap_or(now), Trigger::Start);
+            (history.records_until(&former.epoch).unwrap_or(now), Trigger::Start);
         let change =
             RouteChange { former, records_until, after, route, guard, epoch, trigger, now };
         match (change.check(), &guard.overlap) {
@@ -402,7 +472,7 @@ fn check(
             )),
             // It was reviewed when it first served.
             (_, _) if has_served => {}
-            (Ok(note), _) => review.notes.extend(note),
+            (Ok(notes), _) => review.notes.extend(notes),
             (Err(rule), _) if !has_past => review.notes.push(format!(
                 "route `{}`: another gateway on this store has this operation for another upstream. \
                  If this one takes its place: {rule}",

@@ -32,13 +32,46 @@ struct Version {
     is_file: bool,
     /// Whether it reads only headers, and no path parameter.
     reads_headers_alone: bool,
+    /// The same without the settings that affect no key, if it has any.
+    of_keys: Option<Box<Version>>,
+}
+
+/// A plugin as the text of an epoch names it: `NAME (COMPONENT, config MARK)`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct PluginVersion<'a> {
+    pub(super) name: &'a str,
+    /// `builtin:NAME`, or `sha256` and the first digits of a digest.
+    pub(super) component: &'a str,
+    /// See [`config_mark`].
+    pub(super) config: &'a str,
+}
+
+impl<'a> PluginVersion<'a> {
+    /// Reads the result of [`describe`].
+    pub(super) fn parse_all(text: &'a str) -> Vec<Self> {
+        let parse = |text: &'a str| {
+            let (name, version) = text.trim_end_matches(')').split_once(" (")?;
+            let (component, config) = version.split_once(", config ")?;
+            Some(Self { name, component: component.split(" v").next()?, config })
+        };
+        text.split("), ").filter_map(parse).collect()
+    }
+}
+
+/// A configuration is hashed, because it may hold secrets.
+pub(super) fn config_mark(config_json: &str) -> String {
+    hex(&Sha256::digest(config_json.as_bytes())[..4])
 }
 
 impl Version {
     fn builtin(name: &str, config: &str) -> Self {
-        let reads_headers_alone = PluginProperties::of_builtin(name, config).reads_headers_alone;
+        let properties = PluginProperties::of_builtin(name, config);
         let version = format!(" v{BUILTIN_VERSION}");
-        Self { reads_headers_alone, ..Self::new(&format!("builtin:{name}"), &version, config) }
+        Self {
+            reads_headers_alone: properties.reads_headers_alone,
+            of_keys: properties.key_config.map(|config| Box::new(Self::builtin(name, &config))),
+            ..Self::new(&format!("builtin:{name}"), &version, config)
+        }
     }
 
     fn file(digest: &str, config: &str) -> Self {
@@ -47,14 +80,13 @@ impl Version {
     }
 
     fn new(component: &str, version: &str, config: &str) -> Self {
-        // Hashed, because a configuration may hold secrets.
-        let config = hex(&Sha256::digest(config.as_bytes()));
-        let config = config.get(..8).unwrap_or("");
+        let config = config_mark(config);
         Self {
             same: format!("{component}{version}, config {config}"),
             lasting: format!("{component}, config {config}"),
             is_file: false,
             reads_headers_alone: false,
+            of_keys: None,
         }
     }
 }
@@ -65,8 +97,7 @@ pub(super) fn versions(generation: &Generation, names: &[String]) -> Vec<Version
         let with_config = |config: &String| match &spec.component {
             Component::Builtin(builtin) => Version::builtin(builtin, config),
             Component::File(_) | Component::Download(_) => {
-                let digest = generation.plugin(name).map_or("", |plugin| plugin.digest_hex());
-                Version::file(digest, config)
+                Version::file(generation.digest_of(name), config)
             }
         };
         let now = with_config(&spec.config_json);
@@ -98,6 +129,7 @@ impl Versions {
 }
 
 /// All plugins of a rule, each in one version.
+#[derive(Clone)]
 pub(super) struct VersionSet<'a>(Vec<&'a Version>);
 
 impl<'a> VersionSet<'a> {
@@ -140,6 +172,11 @@ impl<'a> VersionSet<'a> {
     pub(super) fn without_last_header_keys(&self) -> Vec<Self> {
         let ends = (1..self.0.len()).rev().take_while(|end| self.0[*end].reads_headers_alone);
         ends.map(|end| Self(self.0[..end].to_vec())).collect()
+    }
+
+    /// The same plugins without the settings that affect no key.
+    pub(super) fn of_keys(&self) -> Self {
+        Self(self.0.iter().map(|version| version.of_keys.as_deref().unwrap_or(version)).collect())
     }
 
     /// The compared value.

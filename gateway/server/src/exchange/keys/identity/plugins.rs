@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use oncegate_plugin_host::{self as plugin_host, Decision, DeriveError};
-use oncegate_policy::routes::{Guard, MissingKey, OnPluginError};
+use oncegate_policy::definitions::{Component, PluginSpec};
+use oncegate_policy::routes::{Guard, KeyRule, MissingKey, OnPluginError};
 
 use super::compat::Compat;
 use super::derivation::PluginOutput;
@@ -33,6 +34,16 @@ pub(crate) fn is_transient(problem: &Problem) -> bool {
     matches!(problem, Problem::Overloaded) || problem.reason() == DeriveError::TimedOut.code()
 }
 
+/// Whether these plugins have this failure for every attempt of a request, at every gateway. That is not so for a
+/// limit, which gateways may set differently, nor for an instance that remembers earlier requests.
+pub(crate) fn fails_every_time(context: &Context, plugins: &[String], problem: &Problem) -> bool {
+    let mut specs = plugins.iter().filter_map(|name| context.generation.policy.plugins.get(name));
+    let is_stateless =
+        |spec: &PluginSpec| spec.reuse == 1 || matches!(spec.component, Component::Builtin(_));
+    matches!(problem, Problem::PluginFailed("trapped" | "failed" | "invalid-output"))
+        && specs.all(is_stateless)
+}
+
 /// One finished plugin call.
 pub(crate) struct PluginCall<'a> {
     pub(crate) plugin: &'a str,
@@ -46,13 +57,13 @@ pub(crate) struct PluginCall<'a> {
 pub(crate) async fn run_plugins(
     generation: &Generation,
     guard: &Guard,
-    plugins: &[String],
+    KeyRule { plugins, only_forms, .. }: KeyRule<'_>,
     view: &Arc<plugin_host::Request>,
     release: Compat,
     mut observe: impl FnMut(PluginCall<'_>) + Send,
 ) -> Result<PluginOutput, NoKey> {
     let is_read = is_read(guard, &view.method, &view.headers);
-    let is_no_form = guard.only_forms && !is_form_submission(&view.headers);
+    let is_no_form = only_forms && !is_form_submission(&view.headers);
     let mut body_error = None;
     for (position, name) in plugins.iter().enumerate() {
         // Its key would not count, and a large upload would be buffered or refused for it.
@@ -118,7 +129,7 @@ pub(crate) async fn run_plugins(
 /// As [`run_plugins`], for a live request: counts and logs each call, and tells the protocol.
 pub(crate) async fn run_plugins_and_record(
     context: &Context,
-    plugins: &[String],
+    rule: KeyRule<'_>,
     view: &Arc<plugin_host::Request>,
 ) -> Result<PluginOutput, NoKey> {
     let observe = |PluginCall { plugin, result, took, .. }: PluginCall<'_>| {
@@ -138,7 +149,7 @@ pub(crate) async fn run_plugins_and_record(
             Err(error) => context.plugin_failed(plugin, error),
         }
     };
-    run_plugins(&context.generation, context.guard(), plugins, view, Compat::Current, observe).await
+    run_plugins(&context.generation, context.guard(), rule, view, Compat::Current, observe).await
 }
 
 /// A key may be missing because the body that holds it cannot be parsed. The client is told so.

@@ -1,18 +1,19 @@
-//! Collects the plugin outputs for a request: by the route's rule and by its overlap, from the
+//! Collects the plugin outputs for a request: by the route's rule and by its overlaps, from the
 //! current plugins and from those of earlier releases.
 
 use std::sync::Arc;
 use std::time::SystemTime;
 
 use oncegate_plugin_host as plugin_host;
-use oncegate_policy::routes::{KeyRule, OldRuleUse};
+use oncegate_policy::routes::{KeyRule, OldKeys, OldRuleUse};
 
 use super::earlier_releases::{self, Today};
 use super::rule_output::{RuleOutput, Source};
 use super::{optional_scope, tenants};
 use crate::base::pass_reason::PassReason;
 use crate::exchange::keys::identity::{
-    CallerDetails, Compat, NoKey, PluginOutput, run_plugins, run_plugins_and_record,
+    CallerDetails, Compat, NoKey, PluginOutput, fails_every_time, run_plugins,
+    run_plugins_and_record,
 };
 use crate::exchange::request::context::Context;
 
@@ -33,7 +34,7 @@ pub(super) enum Purpose {
     Fingerprints,
 }
 
-/// All outputs, in the order in which their records are reserved: the overlap first.
+/// All outputs, in the order in which their records are reserved: the oldest overlap first.
 pub(super) struct RuleOutputs<'a> {
     pub(super) list: Vec<RuleOutput<'a>>,
     /// Why the current plugins found no key by the route's own rule.
@@ -45,16 +46,16 @@ impl Purpose {
     pub(super) async fn run(
         self,
         context: &Context,
-        plugins: &[String],
+        rule: KeyRule<'_>,
         view: &Arc<plugin_host::Request>,
     ) -> Result<PluginOutput, NoKey> {
         match self {
-            Self::Identities => run_plugins_and_record(context, plugins, view).await,
+            Self::Identities => run_plugins_and_record(context, rule, view).await,
             Self::Fingerprints => {
                 run_plugins(
                     &context.generation,
                     context.guard(),
-                    plugins,
+                    rule,
                     view,
                     Compat::Current,
                     |_| {},
@@ -72,12 +73,12 @@ pub(super) fn is_only_output(input: Input<'_>, output: &PluginOutput) -> bool {
     output.tracking.other.is_none()
         && caller.tenant.is_empty()
         && !optional_scope::is_set(context, called, output)
-        && overlap(context, Purpose::Identities).is_none()
+        && overlaps(context, Purpose::Identities).next().is_none()
         && !earlier_releases::may_differ(context, called, view, output)
 }
 
 /// `output` is from the current plugins, by the route's own rule. A plugin failure fails the
-/// request, because another gateway may have found a key in it.
+/// request, if another gateway may have found a key in it.
 pub(super) async fn all<'a>(
     input: Input<'a>,
     output: Result<PluginOutput, NoKey>,
@@ -88,23 +89,25 @@ pub(super) async fn all<'a>(
         return Err(failed);
     }
     let (rule, mut list) = (context.rule(), Vec::new());
-    if let Some(old) = overlap(context, purpose) {
-        // Plugins see the operation and the caller, and the overlap may have other ones.
-        let former = &caller.former_principal;
-        let is_same_view = *former == view.principal && old.operation == rule.operation;
-        let view = match is_same_view {
-            true => Arc::clone(view),
-            false => {
-                let view = view.with_route(old.operation.as_str());
-                Arc::new(plugin_host::Request { principal: former.clone(), ..view })
-            }
-        };
-        let output = match is_same_view && old.plugins == rule.plugins {
+    for old in overlaps(context, purpose) {
+        let Some(old_view) = view_under(old, caller, view) else { continue };
+        let has_same_plugins = old.plugins == rule.plugins && old.only_forms == rule.only_forms;
+        let mut output = match has_same_plugins && Arc::ptr_eq(&old_view, view) {
             true => output.clone(),
-            false => purpose.run(context, old.plugins, &view).await,
+            false => purpose.run(context, old.rule(), &old_view).await,
         };
-        let outputs = by_rule(context, old, &view, output).await?;
-        list = tenants::apply(context, old, &caller.former_tenant, outputs);
+        match &mut output {
+            Ok(found) => found.tracking.retention = found.tracking.retention.or(old.retention),
+            // It has failed for the first attempt too, so that left no record. Otherwise a faulty build would go on
+            // refusing requests after its replacement.
+            Err(NoKey::Failed(problem)) if fails_every_time(context, &old.plugins, problem) => {
+                continue;
+            }
+            Err(_) => {}
+        }
+        let outputs = by_rule(context, old.rule(), &old_view, output).await?;
+        let tenant = caller.under(&old.scope).map(|found| found.tenant.clone());
+        list.extend(tenants::apply(context, old.rule(), &tenant.unwrap_or_default(), outputs));
     }
     let no_key = output.as_ref().err().cloned();
     let outputs = by_rule(context, rule, view, output).await?;
@@ -137,7 +140,26 @@ async fn by_rule<'a>(
     earlier_releases::add_outputs(context, view, today).await
 }
 
-fn overlap(context: &Context, purpose: Purpose) -> Option<KeyRule<'_>> {
-    let (old, counts) = context.route.old_keys(SystemTime::now)?;
-    (counts == OldRuleUse::Fully || purpose == Purpose::Fingerprints).then(|| old.rule())
+/// The request as the plugins of an overlap see it: with that rule's operation, caller and path parameters. `None` if
+/// the rule is for other paths.
+pub(crate) fn view_under(
+    old: &OldKeys,
+    caller: &CallerDetails,
+    view: &Arc<plugin_host::Request>,
+) -> Option<Arc<plugin_host::Request>> {
+    let principal = caller.under(&old.scope).map(|found| found.principal.clone());
+    if principal == view.principal && old.operation.as_str() == view.route && old.path.is_none() {
+        return Some(Arc::clone(view));
+    }
+    let mut view = plugin_host::Request { principal, ..view.with_route(old.operation.as_str()) };
+    if let Some(path) = &old.path {
+        view.path_params = path.params_if_matching(&view.path)?;
+    }
+    Some(Arc::new(view))
+}
+
+fn overlaps(context: &Context, purpose: Purpose) -> impl Iterator<Item = &OldKeys> {
+    context.route.old_keys(SystemTime::now).filter_map(move |(old, usage)| {
+        (usage == OldRuleUse::Fully || purpose == Purpose::Fingerprints).then_some(old)
+    })
 }

@@ -39,7 +39,7 @@ pub(crate) struct Plan {
 /// The receipts of a request's key.
 #[derive(Default)]
 pub(crate) struct Receipts {
-    /// The overlap's first. Of those with one id, the first is sent, and the others are accepted too.
+    /// Those of the overlaps come first. Of those with one id, the first is sent, and the others are accepted too.
     pub(crate) list: Vec<Receipt>,
     /// Whether the key is made from the content, so that it means a new operation after its retention.
     pub(crate) is_by_content: bool,

@@ -73,7 +73,7 @@ impl Receipts {
 
     /// Receipts from an overlap of the fingerprint alone have the old digest, and outlive the overlap.
     fn accept_ended_overlap(&mut self, context: &Context, output: &PluginOutput) {
-        if let Some((old, _)) = context.route.old_keys(SystemTime::now) {
+        for (old, _) in context.route.old_keys(SystemTime::now) {
             self.list.extend(receipt(
                 context,
                 context.rule().with_fingerprint(&old.fingerprint),

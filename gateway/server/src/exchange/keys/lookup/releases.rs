@@ -1,7 +1,7 @@
 //! The identities that earlier releases give a request, and how their records are used.
 
 use oncegate_core::{Operation, Record};
-use oncegate_policy::routes::{Guard, Overlap};
+use oncegate_policy::routes::Guard;
 
 use super::plan::Access;
 use super::rule_output::{RuleOutput, Source};
@@ -43,10 +43,9 @@ impl RecordFilter {
     /// Whether `record` belongs to the request, on the route with this guard and operation.
     pub(super) fn admits(self, record: &Record, guard: &Guard, operation: &Operation) -> bool {
         let token = &record.claim.owner;
-        let former =
-            if let Overlap::Until(old) = &guard.overlap { &old.operation } else { operation };
+        let former = guard.overlap.rules().iter().map(|old| &old.operation);
         match self {
-            Self::Unmarked => !owner::is_of(token, operation) && !owner::is_of(token, former),
+            Self::Unmarked => !former.chain([operation]).any(|it| owner::is_of(token, it)),
             Self::NotDerived => !owner::is_derived(token),
             Self::Uncorrected => !owner::is_by_corrected_rule(token),
             Self::Any => true,

@@ -1,0 +1,138 @@
+//! `oncegate overlap`: writes the overlaps with which a changed policy finds earlier records.
+
+mod save;
+
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use anyhow::Context as _;
+use clap::Args;
+use oncegate_config::layers::Environment;
+use oncegate_config::terminal::output;
+use oncegate_policy::loading::{Draft, LoadedConfig};
+use oncegate_policy::process::Settings;
+use oncegate_server::internal::epoch::carry_over::{
+    Carried, Digests, EarlierPolicies, KeyHistory, carry_over,
+};
+use oncegate_server::internal::stored_key_history;
+
+use super::admin_client::AdminClient;
+use super::against::STORE;
+use super::failure::Failure;
+use super::load::{DEFAULT_FILE, Overrides, load};
+
+pub(super) const EXAMPLES: &str = "\
+Examples:
+  oncegate overlap
+      Compare oncegate.toml with the running gateway, or else with its store. Write an overlap
+      into each route whose keys have changed, and remove the overlaps that have ended.
+  oncegate overlap --config policies/ --against old/
+      The same without a gateway, as in a pipeline. old/ has the policy that is deployed.";
+
+#[derive(Args)]
+pub(super) struct Overlap {
+    /// The new policy: a file (TOML or YAML), or a directory of them. It is edited in place, and keeps its comments.
+    #[arg(long, value_name = "PATH", default_value = DEFAULT_FILE)]
+    config: PathBuf,
+    /// The old policy: its files, the URL of a gateway's admin listener, or `store` for what the store of the new
+    /// policy remembers. The default is the gateway at `admin.address`, or the store if no gateway runs there.
+    #[arg(long, value_name = "PATH|URL|store")]
+    against: Option<String>,
+}
+
+pub(super) async fn run(Overlap { config, against }: Overlap) -> Result<(), Failure> {
+    let mut draft = Draft::read(&config)?;
+    let loaded = draft.without_overlaps().load(&Environment::of_process())?;
+    let digests = Digests::with_downloads(&loaded).await?;
+    let LoadedConfig { settings, policy } = loaded;
+    let (source, earlier) = earlier_policies(against.as_deref(), &config, &settings).await?;
+    let carried = carry_over(&mut draft, (policy, digests), earlier, SystemTime::now());
+    let carried =
+        carried.map_err(|why| Failure::Invalid(format!("{why}.\nNo file was changed.")))?;
+    let mut out = output();
+    writeln!(out, "Compared with {source}.")?;
+    describe(&mut out, &carried)?;
+    for (file, text) in draft.edited() {
+        save::replace(file, text)
+            .with_context(|| format!("{} cannot be written", file.display()))?;
+        writeln!(out, "Wrote {}.", file.display())?;
+    }
+    if draft.edited().next().is_none() {
+        writeln!(out, "The policy has the overlaps that it needs, and is unchanged.")?;
+    }
+    Ok(())
+}
+
+/// Lists the overlaps of each route that was edited.
+pub(super) fn describe(out: &mut impl Write, carried: &Carried) -> io::Result<()> {
+    for route in &carried.routes {
+        let operation = &route.operation;
+        if route.overlaps.is_empty() {
+            writeln!(out, "The route `{operation}` no longer needs an overlap that it had.")?;
+        }
+        for rule in &route.overlaps {
+            let (until, changes) = (&rule.until, &rule.changes);
+            writeln!(out, "The route `{operation}` has an `overlap` until {until}: {changes}.")?;
+        }
+    }
+    if carried.routes.iter().flat_map(|route| &route.overlaps).any(|rule| rule.has_other_scope) {
+        writeln!(
+            out,
+            "The old scope stays in force until then. If it has let callers get each other's responses, write\n\
+             overlap = \"none\" instead. Retries of earlier requests then run again."
+        )?;
+    }
+    Ok(())
+}
+
+/// The old policy, and a description of where it is from.
+async fn earlier_policies(
+    against: Option<&str>,
+    config: &Path,
+    settings: &Settings,
+) -> Result<(String, EarlierPolicies), Failure> {
+    match against {
+        Some(STORE) => of_store(config, settings).await,
+        Some(url) if url.starts_with("http://") => {
+            of_gateway(&AdminClient::at(config, Some(url.trim_end_matches("/status")))).await
+        }
+        Some(path) => {
+            let (old, _) = load(Path::new(path), Overrides::default())?;
+            let digests = Digests::with_downloads(&old).await?;
+            Ok((path.to_owned(), EarlierPolicies::of_files(old.policy, digests)))
+        }
+        None => {
+            let admin = AdminClient::at(config, None);
+            match admin.is_listening().await {
+                true => of_gateway(&admin).await,
+                false => of_store(config, settings).await,
+            }
+        }
+    }
+}
+
+async fn of_gateway(admin: &AdminClient) -> Result<(String, EarlierPolicies), Failure> {
+    match admin.get::<KeyHistory>("/key-history").await {
+        Ok(history) => Ok(("the running gateway".to_owned(), history.into())),
+        Err(Failure::UnexpectedState(_)) => Err(Failure::UnexpectedState(
+            "the gateway is older than 0.6.0, and cannot show its key rules. Name a copy of its policy with \
+             --against PATH, or use --against store"
+                .to_owned(),
+        )),
+        Err(other) => Err(other),
+    }
+}
+
+async fn of_store(
+    config: &Path,
+    settings: &Settings,
+) -> Result<(String, EarlierPolicies), Failure> {
+    let history = stored_key_history(settings, Some(config)).await;
+    let history = history.with_context(|| format!("--against {STORE}"))?.ok_or_else(|| {
+        let why = "the store remembers no policy. If the gateway gets its store from `--store` or a variable, set \
+                   ONCEGATE_STORE__URL here. Or name a copy of the old policy with --against PATH";
+        Failure::UnexpectedState(why.to_owned())
+    })?;
+    Ok(("the policies that the store remembers".to_owned(), history.into()))
+}

@@ -1,0 +1,252 @@
+//! Policy files that are being edited. An edit keeps their comments and layout.
+
+mod toml;
+mod yaml;
+
+use std::path::Path;
+use std::sync::Arc;
+
+use figment::value::{Dict, Value as DictValue};
+use oncegate_config::error::{Place, Problems};
+use oncegate_config::files::{parse, read_consistently};
+use oncegate_config::format::SyntaxError;
+use oncegate_config::layers::{Environment, SourceFile};
+use oncegate_config::reader::Report;
+use serde_json::{Map, Value, json};
+
+use super::loader::{LoadedConfig, load_parsed, parsed_policy_set};
+use crate::routes::policy_set::PolicySet;
+use crate::routes::written::Section;
+
+/// Stands above each definition that an edit adds.
+const DEFINITION_COMMENT: &str = "# Only for `overlap`.";
+
+/// The order in which fields are written. The others follow by the alphabet.
+const FIELD_ORDER: [&str; 10] = [
+    "until",
+    "operation",
+    "path",
+    "key",
+    "scope",
+    "fingerprint",
+    "component",
+    "mode",
+    "header",
+    "issuer",
+];
+
+/// The files of one policy.
+#[derive(Clone)]
+pub struct Draft {
+    files: Vec<DraftFile>,
+}
+
+#[derive(Clone)]
+struct DraftFile {
+    path: Arc<Path>,
+    text: String,
+    dict: Dict,
+    is_edited: bool,
+}
+
+/// A guarded route, as its file has it.
+pub struct DraftRoute {
+    /// Its `operation`.
+    pub operation: String,
+    /// Its file.
+    pub file: Arc<Path>,
+    /// Its position among the routes of that file.
+    pub position: usize,
+    /// The tables of its `overlap`.
+    pub overlaps: Vec<Value>,
+}
+
+/// A change of one file.
+pub enum Edit {
+    /// Sets the `overlap` of a route, or removes it if there are no tables.
+    Overlaps {
+        /// The route's position in the file.
+        position: usize,
+        /// The tables.
+        tables: Vec<Value>,
+    },
+    /// Adds a definition.
+    Define(Section, String, Value),
+    /// Removes a definition.
+    Remove(Section, String),
+}
+
+impl Draft {
+    /// Reads a policy file, or a directory of them.
+    pub fn read(path: &Path) -> Result<Self, Problems> {
+        Self::of_texts(read_consistently(path))
+    }
+
+    /// A policy with one file, which need not exist.
+    pub fn of_text(path: &Path, text: String) -> Result<Self, Problems> {
+        Self::of_texts(vec![(path.into(), Ok(text))])
+    }
+
+    fn of_texts(texts: Vec<(Arc<Path>, Result<String, SyntaxError>)>) -> Result<Self, Problems> {
+        let (report, mut files) = (Report::default(), Vec::new());
+        for (path, text) in texts {
+            match text.and_then(|text| Ok((parse(&path, &text)?, text))) {
+                Ok((dict, text)) => files.push(DraftFile { path, text, dict, is_edited: false }),
+                Err(error) => {
+                    let at = error.at.map(|(line, column)| format!("line {line}, column {column}"));
+                    report.problem(&Place::in_file(&path, at.unwrap_or_default()), error.message);
+                }
+            }
+        }
+        report.close().map(|_| Self { files })
+    }
+
+    /// Validates the routes, but not the settings sections.
+    pub fn policy_set(&self) -> Result<PolicySet, Problems> {
+        parsed_policy_set(self.sources())
+    }
+
+    /// Validates everything.
+    pub fn load(&self, env: &Environment) -> Result<LoadedConfig, Problems> {
+        load_parsed(self.sources(), env)
+    }
+
+    /// A copy for [`Self::policy_set`] or [`Self::load`] in which no route has tables in `overlap`. After a change,
+    /// those may name what no longer exists.
+    pub fn without_overlaps(&self) -> Self {
+        let mut copy = self.clone();
+        for file in &mut copy.files {
+            let Some(DictValue::Array(_, routes)) = file.dict.get_mut("route") else { continue };
+            for route in routes {
+                if let DictValue::Dict(_, fields) = route {
+                    fields.retain(|name, value| name != "overlap" || value.as_str().is_some());
+                }
+            }
+        }
+        copy
+    }
+
+    /// The guarded routes.
+    pub fn routes(&self) -> Vec<DraftRoute> {
+        let mut all = Vec::new();
+        for file in &self.files {
+            let routes = file.dict.get("route").and_then(DictValue::as_array).unwrap_or_default();
+            for (position, route) in routes.iter().map(|route| json!(route)).enumerate() {
+                let Some(operation) = route["operation"].as_str() else { continue };
+                let overlaps = match &route["overlap"] {
+                    Value::Array(tables) => tables.clone(),
+                    table => table.is_object().then(|| table.clone()).into_iter().collect(),
+                };
+                let (operation, file) = (operation.to_owned(), Arc::clone(&file.path));
+                let guarded = DraftRoute { operation, file, position, overlaps };
+                all.extend(route.get("key").map(|_| guarded));
+            }
+        }
+        all
+    }
+
+    /// Edits one file. The new text is parsed again, and must differ from the old one by exactly these edits. If it
+    /// does not, the file is unchanged, and the error has the lines to write by hand.
+    pub fn edit(&mut self, path: &Path, edits: &[Edit]) -> Result<(), String> {
+        let Some(file) = self.files.iter_mut().find(|file| *file.path == *path) else {
+            return Err(format!("{}: is not a file of the policy", path.display()));
+        };
+        let is_toml = path.extension().is_some_and(|ending| ending.eq_ignore_ascii_case("toml"));
+        let text = file.text.replace("\r\n", "\n");
+        let mut edited = if is_toml { toml::edit(&text, edits) } else { yaml::edit(&text, edits) };
+        if file.text.contains("\r\n") {
+            edited = edited.map(|text| text.replace('\n', "\r\n"));
+        }
+        let mut expected = json!(file.dict);
+        edits.iter().for_each(|edit| edit.apply(&mut expected));
+        let parsed = edited.and_then(|text| Some((parse(path, &text).ok()?, text)));
+        let is_right = |(dict, _): &(Dict, String)| same_policy(json!(dict), expected);
+        let Some((dict, text)) = parsed.filter(is_right) else {
+            let lines: Vec<String> = edits.iter().map(Edit::describe).collect();
+            return Err(format!(
+                "{}: its layout cannot be edited automatically. Write each route and definition on lines of its own, \
+                 or make these changes by hand:\n{}",
+                path.display(),
+                lines.join("\n")
+            ));
+        };
+        *file = DraftFile { path: Arc::clone(&file.path), text, dict, is_edited: true };
+        Ok(())
+    }
+
+    /// The files that have been edited, with their new texts.
+    pub fn edited(&self) -> impl Iterator<Item = (&Path, &str)> {
+        let edited = self.files.iter().filter(|file| file.is_edited);
+        edited.map(|file| (&*file.path, file.text.as_str()))
+    }
+
+    fn sources(&self) -> Vec<SourceFile> {
+        let source = |file: &DraftFile| SourceFile {
+            place: Place::in_file(&file.path, ""),
+            dict: file.dict.clone(),
+        };
+        self.files.iter().map(source).collect()
+    }
+}
+
+impl Edit {
+    fn apply(&self, policy: &mut Value) {
+        match self {
+            Self::Overlaps { position, tables } => {
+                let route = policy.get_mut("route").and_then(|routes| routes.get_mut(position));
+                let Some(Value::Object(route)) = route else { return };
+                route.remove("overlap");
+                route.extend(overlap_value(tables).map(|value| ("overlap".to_owned(), value)));
+            }
+            Self::Define(section, name, fields) => policy[section.key()][name] = fields.clone(),
+            Self::Remove(section, name) => {
+                if let Some(Value::Object(named)) = policy.get_mut(section.key()) {
+                    named.remove(name);
+                }
+            }
+        }
+    }
+
+    fn describe(&self) -> String {
+        match self {
+            Self::Overlaps { position, tables } => match overlap_value(tables) {
+                Some(value) => format!("set route[{position}].overlap to {value}"),
+                None => format!("remove route[{position}].overlap"),
+            },
+            Self::Define(section, name, fields) => {
+                format!("set {}.{name} to {fields}", section.key())
+            }
+            Self::Remove(section, name) => format!("remove {}.{name}", section.key()),
+        }
+    }
+}
+
+/// One table is written without a list, which releases up to 0.5.0 read too.
+fn overlap_value(tables: &[Value]) -> Option<Value> {
+    match tables {
+        [] => None,
+        [only] => Some(only.clone()),
+        several => Some(several.into()),
+    }
+}
+
+/// An empty section is the same as none.
+fn same_policy(one: Value, other: Value) -> bool {
+    let [one, other] = [one, other].map(|mut policy| {
+        if let Value::Object(fields) = &mut policy {
+            fields.retain(|_, value| *value != json!({}));
+        }
+        policy
+    });
+    one == other
+}
+
+fn in_order(fields: &Map<String, Value>) -> Vec<(&String, &Value)> {
+    let mut fields: Vec<_> = fields.iter().collect();
+    let rank = |name: &str| FIELD_ORDER.iter().position(|it| *it == name).unwrap_or(usize::MAX);
+    fields.sort_by_key(|(name, _)| (rank(name), *name));
+    fields
+}
+
+#[cfg(test)]
+mod tests;

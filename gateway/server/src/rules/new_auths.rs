@@ -1,0 +1,58 @@
+//! Watches the authenticators that a reload has introduced. If one could not check a single credential, as with a
+//! mistyped issuer, it has made no record. Its correction then needs no further overlap.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use oncegate_policy::routes::PolicySet;
+
+use crate::base::problem::Problem;
+
+/// By name. The authenticators of a start are not listed: they may have worked before it.
+#[derive(Default)]
+pub(crate) struct NewAuths(HashMap<String, Arc<Results>>);
+
+#[derive(Default)]
+struct Results {
+    was_unavailable: AtomicBool,
+    has_checked: AtomicBool,
+}
+
+impl NewAuths {
+    /// The list after a reload from `before`, whose list this is, to `after`.
+    pub(crate) fn after_reload(&self, before: &PolicySet, after: &PolicySet) -> Self {
+        let watched = after.auths.values().filter_map(|auth| {
+            let principal = auth.proof.principal();
+            let mut same = before.auths.values().filter(|it| it.proof.principal() == principal);
+            let results = match (same.next(), same.next()) {
+                (None, _) => Arc::default(),
+                (Some(earlier), None) => Arc::clone(self.0.get(&earlier.name)?),
+                (Some(_), Some(_)) => return None,
+            };
+            Some((auth.name.clone(), results))
+        });
+        Self(watched.collect())
+    }
+
+    pub(crate) fn note(&self, name: &str, error: Option<&Problem>) {
+        let Some(results) = self.0.get(name) else { return };
+        let flag = match error {
+            None => &results.has_checked,
+            Some(Problem::AuthUnavailable) => &results.was_unavailable,
+            Some(_) => return,
+        };
+        // Reading first keeps the cache line shared between cores.
+        if !flag.load(Ordering::Relaxed) {
+            flag.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Whether it has been tried, and has never identified anybody.
+    pub(crate) fn has_never_worked(&self, name: &str) -> bool {
+        self.0.get(name).is_some_and(|results| {
+            results.was_unavailable.load(Ordering::Relaxed)
+                && !results.has_checked.load(Ordering::Relaxed)
+        })
+    }
+}

@@ -1,0 +1,226 @@
+//! `oncegate overlap`, and routes with several overlaps. `make misconfigure` tries hundreds of sequences more.
+
+use std::fs;
+use std::time::{Duration, SystemTime};
+
+use oncegate_test_support::advice::{follow, overlap};
+use oncegate_test_support::gateway::Launch;
+use oncegate_test_support::issuer::{AUDIENCE, Provider};
+use oncegate_test_support::policy::{OPERATION, PAYMENTS};
+use oncegate_test_support::wait::until;
+use oncegate_test_support::world::{KEY, payment};
+use oncegate_test_support::{Gateway, Policy, Request, Route, Store, StoreKind, Upstream, guests};
+use serde_json::json;
+
+use super::policy_file;
+use crate::common::{oncegate, read_file, text, utc};
+
+fn route() -> Route {
+    Route::guarded(OPERATION, PAYMENTS).set("missing_key", "\"forward\"")
+}
+
+fn by_header(upstream: &Upstream, number: usize) -> Policy {
+    Policy::with(upstream).route(route().scope_header(&format!("X-Caller-{number}")))
+}
+
+/// Its callers are the users of this issuer.
+fn by_issuer(upstream: &Upstream, issuer: &str, route: Route) -> Policy {
+    let auth = format!(
+        "[auth.users.jwt]\nissuer = {issuer:?}\naudience = {AUDIENCE:?}\nalgorithms = [\"ES256\"]\n\
+         keys = {{ upstream = \"identity\", path = \"/.well-known/openid-configuration\" }}\n"
+    );
+    let origin: Vec<&str> = issuer.split('/').take(3).collect();
+    let policy = Policy::with(upstream).upstream("identity", &[&origin.join("/")]);
+    policy.section(&auth).route(route.set("scope", "{ auth = \"users\" }"))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_route_finds_the_records_of_eight_earlier_rules_and_refuses_a_ninth() {
+    let (upstream, store) = (Upstream::start().await, Store::start(StoreKind::Embedded));
+    let gateway = Gateway::start(&store, by_header(&upstream, 0)).await;
+    let pay = |number: usize| payment(KEY).header(&format!("X-Caller-{number}"), "ana");
+    let mut firsts = Vec::new();
+    for number in 0..8 {
+        firsts.push(gateway.send(pay(number)).await);
+        gateway.reload_as_advised(by_header(&upstream, number + 1)).await;
+    }
+    for (number, first) in firsts.iter().enumerate() {
+        gateway.send(pay(number)).await.is_replay_of(first.is_fresh(201));
+    }
+    assert_eq!(gateway.status().await["routes"][0]["overlaps"].as_array().map(Vec::len), Some(8));
+
+    gateway.reload_refused(by_header(&upstream, 9), "oncegate overlap").await;
+    let too_many = follow(&gateway.refusal_of_reload().await);
+    assert!(too_many.err.contains("more than 8 overlaps"), "{too_many:?}");
+    gateway.reload(by_header(&upstream, 0)).await;
+    gateway.send(pay(0)).await.is_replay_of(&firsts[0]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_retention_and_limit_of_a_built_in_plugin_change_without_an_overlap() {
+    let (upstream, store) = (Upstream::start().await, Store::redis());
+    let policy = |config: &str| {
+        let route = route().set("key", "[\"own\"]");
+        Policy::with(&upstream).plugin("own", "builtin:header-key", config).route(route)
+    };
+    let gateway = Gateway::start(&store, policy("{}")).await;
+    let first = gateway.send(payment(KEY)).await;
+    gateway.reload(policy("{ retention_ms = 3600000 }")).await;
+    gateway.reload(policy("{ retention_ms = 7200000, max_bytes = 64 }")).await;
+    gateway.send(payment(KEY)).await.is_replay_of(first.is_fresh(201));
+    gateway
+        .reload_refused(policy("{ retention_ms = 7200000, header = \"X-Key\" }"), "`config`")
+        .await;
+    assert!(gateway.terminate().await.success());
+
+    let gateway = Gateway::start(&store, policy("{ retention_ms = 60000 }")).await;
+    gateway.send(payment(KEY)).await.is_replay_of(&first);
+    assert!(!gateway.log().contains("changed"), "{}", gateway.log());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_old_authenticator_is_carried_over_from_the_gateway() {
+    let (upstream, store) = (Upstream::start().await, Store::start(StoreKind::Embedded));
+    let (old, new) = (Provider::start().await, Provider::start().await);
+    let route = || route().set("missing_key", "\"reject\"");
+    let gateway = Gateway::start(&store, by_issuer(&upstream, &old.url(), route())).await;
+    let pay = |provider: &Provider| {
+        payment(KEY).header("Authorization", provider.bearer("ana", json!({})))
+    };
+    let first = gateway.send(pay(&old)).await;
+
+    let by_account = Policy::with(&upstream).route(route().scope_header("X-Account"));
+    gateway.reload_as_advised(by_account).await;
+    gateway.send(pay(&old)).await.is_replay_of(first.is_fresh(201));
+    gateway.reload_as_advised(by_issuer(&upstream, &new.url(), route())).await;
+    gateway.send(pay(&new)).await.is_fresh(201);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_issuer_that_has_never_worked_is_corrected_without_a_further_overlap() {
+    let (upstream, store, provider) =
+        (Upstream::start().await, Store::redis(), Provider::start().await);
+    let by_token = Policy::with(&upstream).route(route().scope_header("Authorization"));
+    let gateway = Gateway::start(&store, by_token).await;
+    let token = provider.bearer("ana", json!({}));
+    let pay = |key: &str| payment(key).header("Authorization", &token);
+    let first = gateway.send(pay("before")).await;
+
+    let overlap = "{ until = \"2099-01-01T00:00:00Z\", scope = { header = \"Authorization\" } }";
+    let policy = |issuer: &str| by_issuer(&upstream, issuer, route().set("overlap", overlap));
+    gateway.reload(policy(&format!("{}/mistyped", provider.url()))).await;
+    assert_eq!(gateway.send(pay("during")).await.status, 503);
+    gateway.reload(policy(&provider.url())).await;
+    gateway.send(pay("before")).await.is_replay_of(first.is_fresh(201));
+    gateway.send(pay("during")).await.is_fresh(201);
+    // This one has records.
+    gateway.reload_refused(policy(&format!("{}/other", provider.url())), "would run again").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_build_that_traps_refuses_no_request_after_its_replacement() {
+    let (upstream, store) = (Upstream::start().await, Store::start(StoreKind::Embedded));
+    let directory = tempfile::tempdir().expect("a directory");
+    let faulty = guests::write(directory.path(), "faulty.wasm", guests::hostile());
+    let config = "{ behaviour = \"trap\", when_header = \"X-Rare\" }";
+    let policy = |route: Route| {
+        Policy::with(&upstream).plugin("faulty", &faulty.to_string_lossy(), config).route(route)
+    };
+    let gateway = Gateway::start(&store, policy(route().set("key", "[\"faulty\"]"))).await;
+    let first = gateway.send(payment("usual")).await;
+    let rare = || payment("rare").header("X-Rare", "1");
+    gateway.send(rare()).await.is_problem(500, "plugin-failed", "same-key");
+
+    gateway.reload_as_advised(policy(route())).await;
+    gateway.send(payment("usual")).await.is_replay_of(first.is_fresh(201));
+    let second = gateway.send(rare()).await;
+    gateway.send(rare()).await.is_replay_of(second.is_fresh(201));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_old_plugin_sees_the_old_path_parameters_and_no_other_path() {
+    let (upstream, store) = (Upstream::start().await, Store::start(StoreKind::Embedded));
+    let policy = |path: &str, part: &str| {
+        let route = Route::guarded(OPERATION, path).set("key", "[\"order\"]");
+        let config = format!("{{ key = [{part:?}] }}");
+        Policy::with(&upstream).plugin("order", "builtin:composite", &config).route(route)
+    };
+    let gateway = Gateway::start(&store, policy("/orders/{order}", "path-param:order")).await;
+    let first = gateway.send(Request::post("/orders/1")).await;
+    gateway.reload_as_advised(policy("/{*all}", "path")).await;
+    gateway.send(Request::post("/orders/1")).await.is_replay_of(first.is_fresh(201));
+    gateway.send(Request::post("/refunds/1")).await.is_fresh(201);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_old_rule_for_forms_keeps_its_retention_and_leaves_other_requests_alone() {
+    let (upstream, store) = (Upstream::start().await, Store::start(StoreKind::Embedded));
+    let forms =
+        route().set("key", "[\"same\"]").set("only_forms", "true").set("retention", "\"1s\"");
+    let policy = Policy::with(&upstream).fingerprint("same", &["body"]).route(forms);
+    let gateway = Gateway::start(&store, policy).await;
+    gateway.reload_as_advised(Policy::with(&upstream).route(route())).await;
+
+    let call = || Request::post(PAYMENTS).json("{}");
+    gateway.send(call()).await;
+    gateway.send(call()).await;
+    assert_eq!(upstream.runs(), 2, "a call without a key is no retry");
+    let form = Request::post(PAYMENTS).header("Content-Type", "application/x-www-form-urlencoded");
+    let form = form.header("Accept", "text/html").header("Sec-Fetch-Mode", "navigate").body("a=1");
+    gateway.send(form.clone()).await.is_fresh(201);
+    until("the same form to run again", async || {
+        gateway.send(form.clone()).await;
+        (upstream.runs() == 4).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_fingerprint_from_an_ended_overlap_still_matches_during_a_later_one() {
+    let (upstream, store) = (Upstream::start().await, Store::redis());
+    let pay = || payment(KEY).header("X-Caller-0", "ana");
+    let gateway = Gateway::start(&store, by_header(&upstream, 0)).await;
+    let first = gateway.send(pay()).await;
+    gateway.terminate().await;
+
+    let ended = utc(SystemTime::now() - Duration::from_secs(60));
+    let overlap = format!("{{ until = {ended:?}, fingerprint = {{ mode = \"raw\" }} }}");
+    let by_json =
+        |header: &str| route().scope_header(header).set("fingerprint", "{ mode = \"json\" }");
+    let policy = Policy::with(&upstream).route(by_json("X-Caller-0").set("overlap", &overlap));
+    let gateway = Launch::new(&store, policy).argument("--forget-earlier-keys").start().await;
+    gateway.reload_as_advised(Policy::with(&upstream).route(by_json("X-Caller-1"))).await;
+    gateway.send(pay()).await.is_replay_of(first.is_fresh(201));
+}
+
+#[test]
+fn the_command_removes_an_ended_overlap_with_its_plugin_and_a_second_run_changes_nothing() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let old = policy_file(directory.path(), "old.toml", "scope = \"shared\"  # all share");
+    let new = directory.path().join("new.toml");
+    let changed = read_file(&old).replace("config = { }", "config = { header = \"X-Key\" }");
+    fs::write(&new, &changed).expect("written");
+    assert_eq!(overlap(&new, &old).code, Some(0));
+    let edited = read_file(&new);
+    assert!(edited.contains("[plugin.key-before]") && edited.contains("# all share"), "{edited}");
+    assert!(overlap(&new, &old).out.contains("is unchanged") && read_file(&new) == edited);
+
+    let (head, rest) = edited.split_once("until = \"").expect("an overlap");
+    let ended = format!("{head}until = \"2020{}", &rest[4..]);
+    [&new, &old.clone().into()]
+        .into_iter()
+        .for_each(|file| fs::write(file, &ended).expect("written"));
+    assert_eq!(overlap(&new, &old).code, Some(0));
+    assert_eq!(read_file(&new), changed);
+}
+
+#[test]
+fn check_names_a_policy_in_a_subdirectory() {
+    let directory = tempfile::tempdir().expect("a directory");
+    policy_file(directory.path(), "pay.toml", "scope = \"shared\"");
+    fs::create_dir(directory.path().join("team")).expect("created");
+    policy_file(directory.path(), "team/refunds.toml", "scope = \"shared\"");
+    let printed =
+        text(&oncegate(&["check", "--config", &directory.path().to_string_lossy()]).stdout);
+    assert!(printed.contains("team/refunds.toml: is not read"), "{printed}");
+}
