@@ -14,6 +14,7 @@
 pub mod action;
 pub mod model;
 pub mod mutants;
+mod overlaps;
 mod probes;
 mod receipts;
 pub mod report;

@@ -13,7 +13,7 @@ use crate::search::{Counterexample, SearchResult, search};
 use crate::setup::SETUPS;
 use crate::small::SmallReport;
 use crate::world::{RecordState, World};
-use crate::{probes, receipts};
+use crate::{overlaps, probes, receipts};
 
 /// What all searches found, in the order of [`SETUPS`] and [`MUTANTS`].
 #[derive(Debug)]
@@ -22,7 +22,7 @@ pub struct Report {
     pub setups: Vec<SearchResult>,
     /// One for each mutant.
     pub mutants: Vec<SearchResult>,
-    small: [SmallReport; 2],
+    small: [SmallReport; 3],
 }
 
 /// Searches all configurations and all mutants, on all processors.
@@ -32,7 +32,11 @@ pub fn run() -> Report {
         MUTANTS.iter().map(|(mutant, _, setup)| Model { setup: *setup, mutant: Some(*mutant) });
     let mut setups = search_all(&sound.chain(wrong).collect::<Vec<_>>());
     let mutants = setups.split_off(SETUPS.len());
-    let small = [SmallReport::run::<probes::World>(), SmallReport::run::<receipts::World>()];
+    let small = [
+        SmallReport::run::<probes::World>(),
+        SmallReport::run::<receipts::World>(),
+        SmallReport::run::<overlaps::World>(),
+    ];
     Report { setups, mutants, small }
 }
 
