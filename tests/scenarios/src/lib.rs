@@ -2,6 +2,7 @@
 
 pub mod canary;
 pub mod chain;
+pub mod changes;
 pub mod chaos;
 pub mod drill;
 pub mod edge;
