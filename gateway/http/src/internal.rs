@@ -10,6 +10,7 @@ use http::request::Parts;
 use oncegate_policy::definitions::Upstream;
 use oncegate_policy::routes::PolicySet;
 
+pub use crate::listener::back_off::BackOff;
 use crate::upstream::{CallError, LeaseEnd, ResponseBody, UpstreamClient, check_settings};
 
 /// [`UpstreamClient::adopt`] for the product's own type of policy.

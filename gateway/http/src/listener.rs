@@ -12,6 +12,7 @@
 //!
 //! Each step has a timeout or a limit in [`Limits`]. Refusals are counted by reason.
 
+pub(crate) mod back_off;
 mod connection;
 mod expect_continue;
 mod half_closed;

@@ -92,6 +92,7 @@ pub(crate) async fn exchange(gateway: Arc<Gateway>, request: Request<Body>) -> R
     if let Some(contract) = contract {
         contract.apply(&mut reply);
     }
+    reply.back_off_if_overloaded();
     completion.complete(reply)
 }
 

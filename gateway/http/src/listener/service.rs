@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use http::{HeaderValue, Request, Response, StatusCode, Version, header};
+use tokio::time::sleep_until;
 
+use super::back_off::BackOff;
 use super::expect_continue::{self, BodyProgress};
 use super::http2;
 use super::limiter::Pressure;
@@ -53,7 +55,13 @@ impl ClientConnection {
         };
         let mut reset_guard = ResetGuard(Some(self));
         self.state.set_response_pending(true);
+        if let Some(end) = self.state.delays.take() {
+            Box::pin(sleep_until(end)).await;
+        }
         let mut response = (self.server.answer)(request).await;
+        if let Some(back_off) = response.extensions().get::<BackOff>() {
+            self.state.delays.add(*back_off);
+        }
         self.state.interims.end().await;
         self.state.set_response_pending(false);
         reset_guard.0 = None;

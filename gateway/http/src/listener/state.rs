@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::back_off::Delays;
 use super::refusal::Refusal;
 use super::stream::Transport;
 use crate::interim::InterimQueue;
@@ -43,6 +44,7 @@ pub(super) struct ConnectionState {
     upgrade: AtomicU8,
     reader: AtomicWaker,
     pub(super) interims: Arc<InterimQueue>,
+    pub(super) delays: Delays,
     /// The start of the current one-minute window, and the resets within it.
     resets: Mutex<(Instant, usize)>,
     /// Tells an HTTP/2 connection to close after its running requests.
@@ -72,6 +74,7 @@ impl ConnectionState {
             upgrade: AtomicU8::new(PENDING),
             reader: AtomicWaker::new(),
             interims: Arc::default(),
+            delays: Delays::default(),
             resets: Mutex::new((now, 0)),
             close_requested: Notify::new(),
             too_many_resets: Notify::new(),

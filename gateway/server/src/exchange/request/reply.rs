@@ -1,7 +1,10 @@
 //! A response to the client, with the outcome under which it is counted.
 
+use std::time::Duration;
+
 use axum::body::Body;
 use http::{HeaderValue, Response};
+use oncegate_http::internal::BackOff;
 use oncegate_plugin_host::Replay;
 use oncegate_policy::routes::Route;
 use tokio::sync::oneshot;
@@ -87,6 +90,13 @@ impl Reply {
         let status = HeaderValue::from_static(outcome.as_str());
         self.response.headers_mut().insert(headers::STATUS, status);
         Self { outcome, ..self }
+    }
+
+    /// Makes the client's connection keep to the `Retry-After` of the problem `overloaded`.
+    pub(crate) fn back_off_if_overloaded(&mut self) {
+        if self.is_own && self.reason == Some(Problem::Overloaded.reason()) {
+            self.response.extensions_mut().insert(BackOff(Duration::from_secs(1)));
+        }
     }
 
     /// Sets `Idempotency-Status`, if the request has passed without a guard. That of an inner gateway stays.
