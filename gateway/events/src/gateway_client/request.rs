@@ -174,6 +174,7 @@ mod tests {
             [
                 "idempotency-key: \"1:billing\"",
                 "event-id: 1",
+                "want-idempotency-status: 1",
                 "content-type: application/json",
                 "event-type: gone",
                 "traceparent: 00-1-2-01",

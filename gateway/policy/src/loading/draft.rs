@@ -1,5 +1,6 @@
 //! Policy files that are being edited. An edit keeps their comments and layout.
 
+mod edit;
 mod toml;
 mod yaml;
 
@@ -12,28 +13,11 @@ use oncegate_config::files::{parse, read_consistently};
 use oncegate_config::format::SyntaxError;
 use oncegate_config::layers::{Environment, SourceFile};
 use oncegate_config::reader::Report;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
+pub use self::edit::Edit;
 use super::loader::{LoadedConfig, load_parsed, parsed_policy_set};
 use crate::routes::policy_set::PolicySet;
-use crate::routes::written::Section;
-
-/// Stands above each definition that an edit adds.
-const DEFINITION_COMMENT: &str = "# Only for `overlap`.";
-
-/// The order in which fields are written. The others follow by the alphabet.
-const FIELD_ORDER: [&str; 10] = [
-    "until",
-    "operation",
-    "path",
-    "key",
-    "scope",
-    "fingerprint",
-    "component",
-    "mode",
-    "header",
-    "issuer",
-];
 
 /// The files of one policy.
 #[derive(Clone)]
@@ -59,21 +43,6 @@ pub struct DraftRoute {
     pub position: usize,
     /// The tables of its `overlap`.
     pub overlaps: Vec<Value>,
-}
-
-/// A change of one file.
-pub enum Edit {
-    /// Sets the `overlap` of a route, or removes it if there are no tables.
-    Overlaps {
-        /// The route's position in the file.
-        position: usize,
-        /// The tables.
-        tables: Vec<Value>,
-    },
-    /// Adds a definition.
-    Define(Section, String, Value),
-    /// Removes a definition.
-    Remove(Section, String),
 }
 
 impl Draft {
@@ -189,47 +158,6 @@ impl Draft {
     }
 }
 
-impl Edit {
-    fn apply(&self, policy: &mut Value) {
-        match self {
-            Self::Overlaps { position, tables } => {
-                let route = policy.get_mut("route").and_then(|routes| routes.get_mut(position));
-                let Some(Value::Object(route)) = route else { return };
-                route.remove("overlap");
-                route.extend(overlap_value(tables).map(|value| ("overlap".to_owned(), value)));
-            }
-            Self::Define(section, name, fields) => policy[section.key()][name] = fields.clone(),
-            Self::Remove(section, name) => {
-                if let Some(Value::Object(named)) = policy.get_mut(section.key()) {
-                    named.remove(name);
-                }
-            }
-        }
-    }
-
-    fn describe(&self) -> String {
-        match self {
-            Self::Overlaps { position, tables } => match overlap_value(tables) {
-                Some(value) => format!("set route[{position}].overlap to {value}"),
-                None => format!("remove route[{position}].overlap"),
-            },
-            Self::Define(section, name, fields) => {
-                format!("set {}.{name} to {fields}", section.key())
-            }
-            Self::Remove(section, name) => format!("remove {}.{name}", section.key()),
-        }
-    }
-}
-
-/// One table is written without a list, which releases up to 0.5.0 read too.
-fn overlap_value(tables: &[Value]) -> Option<Value> {
-    match tables {
-        [] => None,
-        [only] => Some(only.clone()),
-        several => Some(several.into()),
-    }
-}
-
 /// An empty section is the same as none.
 fn same_policy(one: Value, other: Value) -> bool {
     let [one, other] = [one, other].map(|mut policy| {
@@ -239,13 +167,6 @@ fn same_policy(one: Value, other: Value) -> bool {
         policy
     });
     one == other
-}
-
-fn in_order(fields: &Map<String, Value>) -> Vec<(&String, &Value)> {
-    let mut fields: Vec<_> = fields.iter().collect();
-    let rank = |name: &str| FIELD_ORDER.iter().position(|it| *it == name).unwrap_or(usize::MAX);
-    fields.sort_by_key(|(name, _)| (rank(name), *name));
-    fields
 }
 
 #[cfg(test)]

@@ -52,7 +52,13 @@ fn a_policy_may_be_written_in_unusual_ways() {
 #[test]
 fn the_examples_load_together() {
     let loaded = load_path(&policies("examples")).unwrap_or_else(|problems| panic!("{problems}"));
-    assert_eq!(loaded.policy.warnings, []);
+    // The subdirectories are policies of their own.
+    let mut warnings = loaded.policy.warnings.iter();
+    assert!(
+        warnings.all(|it| it.note.contains("in a subdirectory")),
+        "{:?}",
+        loaded.policy.warnings
+    );
     let route = loaded.policy.route("api.example.com", "POST", "/v1/payments").expect("a route");
     assert_eq!(route.route.operation.as_str(), "create-payment");
 }

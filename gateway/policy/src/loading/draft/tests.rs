@@ -1,4 +1,7 @@
+//! Edits of TOML and YAML files.
+
 use super::*;
+use crate::routes::written::Section;
 
 const TOML: &str = r#"# The shop.
 [plugin.key]  # reads the header

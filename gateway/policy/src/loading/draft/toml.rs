@@ -3,7 +3,7 @@
 use serde_json::Value as Json;
 use toml_edit::{Array, DocumentMut, InlineTable, Item, Table, TableLike, Value};
 
-use super::{DEFINITION_COMMENT, Edit, in_order};
+use super::edit::{DEFINITION_COMMENT, Edit, in_order};
 
 /// `None` if the text lacks what an edit refers to.
 pub(super) fn edit(text: &str, edits: &[Edit]) -> Option<String> {

@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use serde_json::Value;
 
-use super::{DEFINITION_COMMENT, Edit, in_order};
+use super::edit::{DEFINITION_COMMENT, Edit, in_order};
 
 /// `None` if the text has another layout.
 pub(super) fn edit(text: &str, edits: &[Edit]) -> Option<String> {

@@ -17,13 +17,14 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use oncegate_policy::loading::{Draft, DraftRoute, Edit};
-use oncegate_policy::routes::{Guard, OVERLAPS_MAX, Overlap, PolicySet, Route};
+use oncegate_policy::routes::{OVERLAPS_MAX, Overlap, PolicySet, Route};
 use serde_json::Value;
 
 pub use self::components::Digests;
-use self::earlier::NeededRule;
 pub use self::earlier::{EarlierPolicies, KeyHistory};
+use self::earlier::{NAME_THE_FILE, NeededRule};
 use self::redefine::Redefinitions;
+use self::table::NewRoute;
 use super::{Epoch, format_time, guarded, of_overlaps};
 use crate::rules::generation::Generation;
 
@@ -109,14 +110,6 @@ pub fn carry_over(
     Ok(carried)
 }
 
-/// A guarded route of the new policy.
-struct NewRoute<'a> {
-    route: &'a Route,
-    guard: &'a Guard,
-    epoch: &'a Epoch,
-    written: &'a DraftRoute,
-}
-
 impl NewRoute<'_> {
     fn overlaps(
         &self,
@@ -167,6 +160,3 @@ fn verify(result: &Generation, route: &Route, needed: &[NeededRule<'_>]) -> Resu
         )),
     }
 }
-
-/// The advice whenever the gateway or the store lacks something.
-const NAME_THE_FILE: &str = "Name a copy of the earlier policy with --against PATH";

@@ -19,6 +19,9 @@ const ROLLOUT_TIME: Duration = Duration::from_secs(24 * 60 * 60);
 /// An overlap that is written already is kept, if it leaves this much time for the roll-out.
 const ROLLOUT_TIME_MIN: Duration = Duration::from_secs(60 * 60);
 
+/// The advice whenever the gateway or the store lacks something.
+pub(super) const NAME_THE_FILE: &str = "Name a copy of the earlier policy with --against PATH";
+
 /// The key rules of a running gateway and of its store, without secrets. `GET /key-history` returns it.
 #[derive(Default, Serialize, Deserialize)]
 pub struct KeyHistory {

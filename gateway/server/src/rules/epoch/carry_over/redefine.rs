@@ -9,7 +9,8 @@ use oncegate_policy::loading::Edit;
 use oncegate_policy::routes::{ScopeSource, Section};
 use serde_json::{Value, json};
 
-use super::{NAME_THE_FILE, components};
+use super::components;
+use super::earlier::NAME_THE_FILE;
 use crate::rules::epoch::definitions::{Definition, Definitions, UPSTREAM_OF_KEYS, upstream_of};
 use crate::rules::epoch::versions::{PluginVersion, config_mark, describe, versions};
 use crate::rules::epoch::{Epoch, TenantSetting, describe_scope};

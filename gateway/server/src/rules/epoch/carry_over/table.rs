@@ -6,14 +6,22 @@ use std::time::{Duration, SystemTime};
 use oncegate_config::files::parse;
 use oncegate_config::time::format_duration;
 use oncegate_policy::definitions::KeyKind;
+use oncegate_policy::loading::DraftRoute;
 use oncegate_policy::matching::PathPattern;
-use oncegate_policy::routes::{Guard, record_lifetime};
+use oncegate_policy::routes::{Guard, Route, record_lifetime};
 use serde_json::{Value, json};
 
-use super::earlier::NeededRule;
+use super::earlier::{NAME_THE_FILE, NeededRule};
 use super::redefine::Redefinitions;
-use super::{NAME_THE_FILE, NewRoute};
-use crate::rules::epoch::{ONLY_FORMS, format_time};
+use crate::rules::epoch::{Epoch, ONLY_FORMS, format_time};
+
+/// A guarded route of the new policy.
+pub(super) struct NewRoute<'a> {
+    pub(super) route: &'a Route,
+    pub(super) guard: &'a Guard,
+    pub(super) epoch: &'a Epoch,
+    pub(super) written: &'a DraftRoute,
+}
 
 /// The table, and the end of its overlap.
 pub(super) fn write(

@@ -1,0 +1,86 @@
+//! The changes that can be made to a policy file, whatever its format.
+
+use serde_json::{Map, Value};
+
+use crate::routes::written::Section;
+
+/// Stands above each definition that an edit adds.
+pub(super) const DEFINITION_COMMENT: &str = "# Only for `overlap`.";
+
+/// The order in which fields are written. The others follow by the alphabet.
+const FIELD_ORDER: [&str; 10] = [
+    "until",
+    "operation",
+    "path",
+    "key",
+    "scope",
+    "fingerprint",
+    "component",
+    "mode",
+    "header",
+    "issuer",
+];
+
+/// A change of one file.
+pub enum Edit {
+    /// Sets the `overlap` of a route, or removes it if there are no tables.
+    Overlaps {
+        /// The route's position in the file.
+        position: usize,
+        /// The tables.
+        tables: Vec<Value>,
+    },
+    /// Adds a definition.
+    Define(Section, String, Value),
+    /// Removes a definition.
+    Remove(Section, String),
+}
+
+impl Edit {
+    pub(super) fn apply(&self, policy: &mut Value) {
+        match self {
+            Self::Overlaps { position, tables } => {
+                let route = policy.get_mut("route").and_then(|routes| routes.get_mut(position));
+                let Some(Value::Object(route)) = route else { return };
+                route.remove("overlap");
+                route.extend(overlap_value(tables).map(|value| ("overlap".to_owned(), value)));
+            }
+            Self::Define(section, name, fields) => policy[section.key()][name] = fields.clone(),
+            Self::Remove(section, name) => {
+                if let Some(Value::Object(named)) = policy.get_mut(section.key()) {
+                    named.remove(name);
+                }
+            }
+        }
+    }
+
+    pub(super) fn describe(&self) -> String {
+        match self {
+            Self::Overlaps { position, tables } => match overlap_value(tables) {
+                Some(value) => format!("set route[{position}].overlap to {value}"),
+                None => format!("remove route[{position}].overlap"),
+            },
+            Self::Define(section, name, fields) => {
+                format!("set {}.{name} to {fields}", section.key())
+            }
+            Self::Remove(section, name) => format!("remove {}.{name}", section.key()),
+        }
+    }
+}
+
+/// One table is written without a list, which releases up to 0.5.0 read too.
+fn overlap_value(tables: &[Value]) -> Option<Value> {
+    match tables {
+        [] => None,
+        [only] => Some(only.clone()),
+        several => Some(several.into()),
+    }
+}
+
+/// The fields of a table in the order in which they are written.
+pub(super) fn in_order(fields: &Map<String, Value>) -> Vec<(&String, &Value)> {
+    let mut fields: Vec<_> = fields.iter().collect();
+    let rank = |name: &str| FIELD_ORDER.iter().position(|it| *it == name).unwrap_or(usize::MAX);
+    fields.sort_by_key(|(name, _)| (rank(name), *name));
+    fields
+}
