@@ -139,6 +139,30 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot use a file with a password or token."
           runbook: docs/operations/runbook.md#oncegatecredentialfilefails
+      - alert: OncegateCertificateExpiresSoon
+        expr: "(oncegate_certificate_not_after_timestamp_seconds - time() >= 0) < clamp_max((oncegate_certificate_not_after_timestamp_seconds - oncegate_certificate_not_before_timestamp_seconds) / 6, 14 * 86400)"
+        for: 10m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The certificate {{ $labels.file }} of {{ $labels.instance }} expires soon."
+          runbook: docs/operations/runbook.md#oncegatecertificateexpiressoon
+      - alert: OncegateCertificateExpired
+        expr: "oncegate_certificate_not_after_timestamp_seconds < time()"
+        for: 0m
+        labels:
+          severity: page
+        annotations:
+          summary: "The certificate {{ $labels.file }} of {{ $labels.instance }} has expired."
+          runbook: docs/operations/runbook.md#oncegatecertificateexpired
+      - alert: OncegateCertificateRenewalFails
+        expr: "oncegate_certificate_renewal_failing > 0"
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }} cannot use the new content of {{ $labels.file }}."
+          runbook: docs/operations/runbook.md#oncegatecertificaterenewalfails
       - alert: OncegatePluginFails
         expr: "sum by (job, plugin, reason) ((oncegate_plugin_failures_total unless oncegate_plugin_failures_total offset 10m) or increase(oncegate_plugin_failures_total[10m])) > 0"
         for: 0m

@@ -134,6 +134,48 @@ tests:
               summary: a cannot use a file with a password or token.
               runbook: docs/operations/runbook.md#oncegatecredentialfilefails
 
+  # One certificate expires after an hour. Another lives six days, and has two of them left.
+  - interval: 1m
+    input_series:
+      - series: oncegate_certificate_not_after_timestamp_seconds{job="oncegate", instance="a", file="old.pem"}
+        values: 3600+0x70
+      - series: oncegate_certificate_not_before_timestamp_seconds{job="oncegate", instance="a", file="old.pem"}
+        values: -7772400+0x70
+      - series: oncegate_certificate_not_after_timestamp_seconds{job="oncegate", instance="a", file="short.pem"}
+        values: 172800+0x70
+      - series: oncegate_certificate_not_before_timestamp_seconds{job="oncegate", instance="a", file="short.pem"}
+        values: -345600+0x70
+      - series: oncegate_certificate_renewal_failing{job="oncegate", instance="a", file="old.pem"}
+        values: 1 0x5 1x60
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: OncegateCertificateExpiresSoon
+        exp_alerts:
+          - exp_labels: {job: oncegate, instance: a, file: old.pem, severity: ticket}
+            exp_annotations:
+              summary: The certificate old.pem of a expires soon.
+              runbook: docs/operations/runbook.md#oncegatecertificateexpiressoon
+      - eval_time: 30m
+        alertname: OncegateCertificateExpired
+      - eval_time: 65m
+        alertname: OncegateCertificateExpiresSoon
+      - eval_time: 65m
+        alertname: OncegateCertificateExpired
+        exp_alerts:
+          - exp_labels: {job: oncegate, instance: a, file: old.pem, severity: page}
+            exp_annotations:
+              summary: The certificate old.pem of a has expired.
+              runbook: docs/operations/runbook.md#oncegatecertificateexpired
+      - eval_time: 6m
+        alertname: OncegateCertificateRenewalFails
+      - eval_time: 30m
+        alertname: OncegateCertificateRenewalFails
+        exp_alerts:
+          - exp_labels: {job: oncegate, instance: a, file: old.pem, severity: ticket}
+            exp_annotations:
+              summary: a cannot use the new content of old.pem.
+              runbook: docs/operations/runbook.md#oncegatecertificaterenewalfails
+
   # A gateway that starts anew counts from 0: that is no event.
   - interval: 1m
     input_series:

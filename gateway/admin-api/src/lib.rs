@@ -13,6 +13,7 @@
 #![allow(missing_docs, reason = "a field has a description only if it says more than the name")]
 
 mod activity;
+mod certificates;
 mod control;
 mod erase;
 mod fleet;
@@ -30,6 +31,7 @@ mod values;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::activity::*;
+    pub use crate::certificates::*;
     pub use crate::control::*;
     pub use crate::erase::*;
     pub use crate::fleet::*;

@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use crate::certificates::Certificate;
 use crate::values::{Level, SHA256_PATTERN, Time};
 
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
@@ -33,6 +34,10 @@ pub struct Status {
     // Missing before 0.4.0.
     #[serde(default)]
     pub route_warnings: Vec<RouteWarning>,
+    /// The certificates of the client listener. Empty without TLS.
+    // Missing before 0.6.0.
+    #[serde(default)]
+    pub certificates: Vec<Certificate>,
     pub last_reload: Option<Reload>,
     pub routes: Vec<RouteStatus>,
     pub plugins: Vec<PluginStatus>,

@@ -77,6 +77,17 @@ pub fn rewrite_forwarding(parts: &mut Parts, peer: &Peer, trusted: &[IpNet]) {
     parts.headers.append(header::VIA, HeaderValue::from_static(via));
 }
 
+/// The first address of the `X-Forwarded-For` that [`rewrite_forwarding`] writes.
+pub(crate) fn client_address(headers: &HeaderMap, peer: &Peer, trusted: &[IpNet]) -> IpAddr {
+    let is_trusted = |address: IpAddr| any_contains(trusted, address);
+    let address = peer.address.ip().to_canonical();
+    if !is_trusted(address) {
+        return address;
+    }
+    let chain = ProxyClaims::parse(headers).trusted_chain(address, is_trusted);
+    chain.first().copied().unwrap_or(address)
+}
+
 /// Removes every header that tells of the client's address or of a proxy, whoever wrote it.
 pub(crate) fn remove_forwarding(headers: &mut HeaderMap) {
     remove_all(headers, |name| {

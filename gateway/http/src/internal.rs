@@ -1,5 +1,6 @@
 //! What the gateway's own crates share. These names may change in any release.
 
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -7,10 +8,15 @@ use axum::body::Body;
 use bytes::Bytes;
 use http::Response;
 use http::request::Parts;
+use ipnet::IpNet;
 use oncegate_policy::definitions::Upstream;
+use oncegate_policy::process::TlsSettings;
 use oncegate_policy::routes::PolicySet;
+use tokio_util::sync::CancellationToken;
 
+use crate::listener::Tls;
 pub use crate::listener::back_off::BackOff;
+pub use crate::listener::tls::{CertificateState, FailedRenewal};
 use crate::upstream::{CallError, LeaseEnd, ResponseBody, UpstreamClient, check_settings};
 
 /// [`UpstreamClient::adopt`] for the product's own type of policy.
@@ -44,4 +50,19 @@ pub async fn send_stream(
     deadline: Pin<&mut impl Future<Output = ()>>,
 ) -> Result<Response<ResponseBody>, CallError> {
     client.call_stream(upstream, parts, body, deadline).await
+}
+
+/// [`Tls::start`] for the product's own type of settings.
+pub fn start_tls(settings: TlsSettings, stop: CancellationToken) -> anyhow::Result<Arc<Tls>> {
+    Tls::follow(settings, stop)
+}
+
+/// The certificates of a listener.
+pub fn certificates(tls: &Tls) -> Arc<Vec<CertificateState>> {
+    tls.states()
+}
+
+/// The client's address: that of the peer, or the one that `trusted` proxies report.
+pub fn client_address(headers: &http::HeaderMap, peer: &crate::Peer, trusted: &[IpNet]) -> IpAddr {
+    crate::hops::client_address(headers, peer, trusted)
 }

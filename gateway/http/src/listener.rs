@@ -31,7 +31,7 @@ pub mod sockets;
 mod state;
 mod stream;
 mod strict;
-mod tls;
+pub(crate) mod tls;
 mod tracked_body;
 
 use std::net::SocketAddr;

@@ -7,13 +7,24 @@ use axum::body::Body;
 use bytes::Bytes;
 use http::Response;
 use http::request::Parts;
+use oncegate_policy::process::ListenerTls;
 use oncegate_policy::{PolicySet, Upstream, definitions, routes};
+use tokio_util::sync::CancellationToken;
 
+use crate::listener::Tls;
 use crate::upstream::{CallError, LeaseEnd, ResponseBody, UpstreamClient, check_settings};
 
 /// Checks that a client can be built for this upstream, mainly its TLS settings.
 pub fn check(upstream: &Upstream) -> Result<(), String> {
     check_settings(&upstream.into())
+}
+
+impl Tls {
+    /// Loads the files, and reloads them on every change until `stop` fires. An error at the start
+    /// names the bad file. An error at a reload is logged, and the old configuration stays.
+    pub fn start(files: ListenerTls, stop: CancellationToken) -> anyhow::Result<Arc<Self>> {
+        Self::follow(files.into(), stop)
+    }
 }
 
 impl UpstreamClient {

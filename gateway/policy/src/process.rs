@@ -6,6 +6,7 @@ pub(crate) mod sections;
 pub(crate) mod settings;
 pub(crate) mod store;
 pub(crate) mod store_url;
+pub(crate) mod tls;
 
 pub use self::control_group::ControlGroup;
 pub use self::recording::{Confidential, Recordable, Recording};
@@ -17,3 +18,4 @@ pub use self::sections::{
 pub use self::settings::Settings;
 pub use self::store::{StoreSettings, postgres_database};
 pub use self::store_url::{PostgresAddress, StoreAddress, is_embedded_store, is_postgres};
+pub use self::tls::{CertificateFiles, TlsSettings};

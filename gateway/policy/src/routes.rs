@@ -10,6 +10,7 @@ pub(crate) mod policy_set;
 pub(crate) mod probe;
 pub(crate) mod profile;
 pub(crate) mod resolve;
+pub(crate) mod scope_fallback;
 pub(crate) mod template;
 pub(crate) mod written;
 
@@ -32,5 +33,6 @@ pub use self::probe::{
 };
 pub use self::profile::{ProfileFields, ProfileText, Profiled};
 pub use self::resolve::{Found, PathRefusal, Resolved};
+pub use self::scope_fallback::ScopeFallback;
 pub use self::template::{Piece, Template};
 pub use self::written::{Section, Written, WrittenTable};

@@ -4,6 +4,7 @@
 mod access;
 mod activity;
 pub(crate) mod backup;
+mod certificates;
 mod console;
 mod decisions;
 mod drain;
@@ -147,6 +148,7 @@ async fn metrics(State(gateway): State<Arc<Gateway>>) -> Response {
     let gauges = Gauges {
         unknown: totals.gauges(current.is_complete),
         receipts: level::with_receipts(&gateway, &generation),
+        certificates: certificates::gauges(&gateway),
     };
     let text = gateway.metrics.render(&endpoints, &gauges);
     ([(header::CONTENT_TYPE, OPEN_METRICS)], text).into_response()

@@ -16,6 +16,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use oncegate_config::secret::read_token_file;
 use oncegate_config::terminal::output;
+use oncegate_http::internal::start_tls;
 use oncegate_http::listener::{self, Limits, Server, Tls, sockets};
 use oncegate_policy::loading::LoadedConfig;
 use oncegate_policy::process::{AccessLogFormat, Drain, Settings};
@@ -100,7 +101,8 @@ pub async fn start(
     signals.interrupt(gateway.fleet.review(earlier, policy)).await??;
     let (shared, takes_over) = (settings.listener.reuse_port, settings.listener.take_over);
     let stop = CancellationToken::new();
-    let tls = settings.tls.clone().map(|files| Tls::start(files, stop.clone())).transpose()?;
+    let tls = settings.tls.clone().map(|files| start_tls(files, stop.clone())).transpose()?;
+    gateway.tls.store(tls.clone());
     let secure = tls.is_some();
     if shared && takes_over {
         check_take_over(&gateway, settings.listener.address)?;
@@ -255,7 +257,8 @@ fn access_log(settings: &Settings, gateway: &Gateway) -> std::io::Result<Option<
     match format {
         AccessLogFormat::Off => Ok(None),
         AccessLogFormat::Text | AccessLogFormat::Json => {
-            AccessLog::start(format, std::io::stdout(), dropped).map(Some)
+            AccessLog::start(format, settings.access_log_request, std::io::stdout(), dropped)
+                .map(Some)
         }
     }
 }

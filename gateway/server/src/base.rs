@@ -15,6 +15,7 @@ pub(crate) mod json_text;
 pub(crate) mod outcome;
 pub(crate) mod owner;
 pub(crate) mod pass_reason;
+pub(crate) mod percent;
 pub(crate) mod periodic;
 pub(crate) mod problem;
 pub mod refusals;

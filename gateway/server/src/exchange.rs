@@ -124,9 +124,11 @@ async fn guarded(routed: Routed) -> Reply {
 }
 
 /// Steps 2 and 3. Authenticate before reading the body, and read the whole body before reserving.
-async fn prepare(routed: Routed) -> Result<Box<Keyed>, Exit> {
+async fn prepare(mut routed: Routed) -> Result<Box<Keyed>, Exit> {
     let telemetry = Arc::clone(&routed.context.telemetry);
-    let caller = authenticate::caller(&routed.context, &routed.parts).await?;
+    let passes = body::passes_unasked(&mut routed).await;
+    let passes = passes.map_err(|problem| routed.context.problem(&problem))?;
+    let caller = authenticate::caller(&routed.context, &routed.parts, passes).await?;
     let buffered = telemetry.timed(TimedStep::Body, pin!(body::buffer(routed, caller))).await?;
     reached(Step::BodyRead);
     authenticate::verify_webhook(&buffered).await?;

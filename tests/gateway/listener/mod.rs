@@ -2,10 +2,12 @@
 //!
 //! Some tests name their store, because connections and their limits do not depend on it.
 
+mod certificates;
 mod connections;
 mod expect_continue;
 mod half_close;
 mod heads;
+mod lenient;
 mod overload;
 mod shapes;
 mod tls;

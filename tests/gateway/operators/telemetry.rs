@@ -184,3 +184,29 @@ async fn without_a_collector_the_trace_context_passes() {
         .await;
     assert!(refusal.log.contains("OTEL_EXPORTER_OTLP_ENDPOINT: must begin"), "{}", refusal.log);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_setting_adds_the_client_the_host_and_the_path_to_the_access_log() {
+    let upstream = Upstream::start().await;
+    for format in ["json", "text"] {
+        let store = Store::start(StoreKind::Embedded);
+        let behind_proxy = "[listener]\ntrusted_proxies = [\"127.0.0.1\"]\n";
+        let gateway = Launch::new(&store, Policy::payments(&upstream).section(behind_proxy))
+            .env("ONCEGATE_LISTENER__ACCESS_LOG", format)
+            .env("ONCEGATE_LISTENER__ACCESS_LOG_REQUEST", "true")
+            .start()
+            .await;
+        let request =
+            Request::get("/orders/é?token=secret").header("Host", "user:secret@a\" b=\"é");
+        gateway.send(request.header("X-Forwarded-For", "198.51.100.1, 203.0.113.7")).await;
+        let line = lines(&gateway, 1).await.remove(0);
+        let end = match format {
+            "json" => {
+                r#","client":"203.0.113.7","host":"a\"%20b=\"%C3%A9","path":"/orders/%C3%A9"}"#
+            }
+            _ => r#" client=203.0.113.7 host="a\"%20b=\"%C3%A9" path="/orders/%C3%A9""#,
+        };
+        assert!(line.ends_with(end) && !line.contains("secret"), "{line}");
+        assert!(!gateway.ask("/decisions").await.text().contains("orders"));
+    }
+}

@@ -19,6 +19,7 @@ mod removed_guards;
 mod restart;
 mod shadow;
 mod signed_in;
+mod unidentified;
 mod variables;
 mod working_directory;
 

@@ -31,8 +31,7 @@ async fn a_key_belongs_to_the_user_and_a_bad_token_passes_only_without_one() {
     assert_eq!(provider.discovery.the_run().target, "/.well-known/openid-configuration");
 
     let forged = Issuer::new("a").token_with("ana", json!({ "iss": provider.discovery.url() }));
-    for bad in [bearer(&provider, "ana", -60), format!("Bearer {forged}"), "Basic YTpi".to_owned()]
-    {
+    for bad in [bearer(&provider, "ana", -60), format!("Bearer {forged}")] {
         gateway.send(order(&bad)).await.is_problem(401, "not-authenticated", "same-key");
         let refresh = Request::post("/refresh").header("Authorization", bad).json("{}");
         assert_eq!(gateway.send(refresh).await.outcome(), Some("unprotected"));
@@ -40,7 +39,7 @@ async fn a_key_belongs_to_the_user_and_a_bad_token_passes_only_without_one() {
     for sign_in in [Request::post("/login"), Request::post("/orders").key("a").json("{}")] {
         assert_eq!(gateway.send(sign_in).await.outcome(), Some("unprotected"));
     }
-    assert_eq!(api.runs(), 7);
+    assert_eq!(api.runs(), 6);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -166,7 +165,13 @@ async fn only_text_or_a_whole_number_in_the_json_names_a_user() {
     let (me, api) = (Upstream::start().await, Upstream::start().await);
     let options =
         format!("--api json --caller authorization --userinfo {}/me --user-id /user/id", me.url());
-    let (gateway, _directory) = serve(&api.url(), &options).await;
+    // Without the fallback, the gateway refuses whatever names no user.
+    let directory = tempfile::tempdir().expect("a directory");
+    let policy =
+        oncegate_in(directory.path(), &format!("init -o - --upstream {} {options}", api.url()));
+    let policy = policy.out.replace("scope_fallback", "# scope_fallback");
+    std::fs::write(directory.path().join("oncegate.toml"), policy).expect("written");
+    let gateway = start(directory.path()).await;
     for (status, body, expected) in [
         (200, r#"{"user": {"id": 7}}"#, 201),
         (200, r#"{"user": {"id": "7"}}"#, 201),
@@ -212,6 +217,7 @@ async fn a_visitor_with_cookies_can_sign_in_also_where_keys_are_derived() {
     let options = "--api forms,graphql,json --caller cookie:id --userinfo /me";
     let (gateway, _directory) = serve(&api.url(), options).await;
     for sign_in in [
+        Request::post("/api/login").key("a").json("{}"),
         Request::post("/api/login").json("{}"),
         Request::post("/login")
             .header("Content-Type", "application/x-www-form-urlencoded")
@@ -221,7 +227,7 @@ async fn a_visitor_with_cookies_can_sign_in_also_where_keys_are_derived() {
         assert_eq!(gateway.send(sign_in.header("Cookie", "id=visitor")).await.status, 200);
     }
     let calls = api.executions();
-    assert_eq!((calls.len(), calls[0].target.as_str()), (4, "/me"));
+    assert_eq!((calls.len(), calls[0].target.as_str()), (5, "/me"));
     assert_eq!(calls[0].headers.one("Host"), calls[1].headers.one("Host"));
 }
 
@@ -241,7 +247,8 @@ fn init_fits_the_policy_to_the_answers_or_says_what_is_wrong() {
         (beside("forms,json --caller jwt,cookie:id"), 0, "cookie = \"id\""),
         (beside("grpc --caller jwt --key-header once"), 0, "allow_addresses"),
         (beside("forms,json --caller jwt"), 2, "add their cookie"),
-        (beside("json --caller jwt,cookie:id"), 2, "only for forms"),
+        (beside("json --caller jwt,cookie:id"), 0, r#"["Authorization", "cookie:id"]"#),
+        ("json --caller authorization,header:X-Key".to_owned(), 2, "at most one header"),
         (beside("webhooks --caller jwt"), 2, "callers send tokens"),
         (beside("json --caller authorization"), 2, "need `--caller jwt`"),
         ("json --caller jwt".to_owned(), 2, "--audience: is required"),

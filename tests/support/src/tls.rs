@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -25,8 +26,10 @@ pub struct Authority {
 
 /// A certificate with its key, in PEM.
 pub struct Identity {
-    certificate: String,
-    key: String,
+    /// The certificate alone.
+    pub certificate: String,
+    /// Its private key.
+    pub key: String,
 }
 
 impl Authority {
@@ -43,7 +46,14 @@ impl Authority {
 
     /// For `127.0.0.1`, in the name of `subject`.
     pub fn identity(&self, subject: &str) -> Identity {
-        let mut params = CertificateParams::new(vec!["127.0.0.1".to_owned()]).expect("parameters");
+        self.identity_for(subject, "127.0.0.1", 1975..4096)
+    }
+
+    /// For this DNS name or address. It is valid from the start of the first year to the start of the last.
+    pub fn identity_for(&self, subject: &str, name: &str, years: Range<i32>) -> Identity {
+        let mut params = CertificateParams::new(vec![name.to_owned()]).expect("parameters");
+        params.not_before = rcgen::date_time_ymd(years.start, 1, 1);
+        params.not_after = rcgen::date_time_ymd(years.end, 1, 1);
         params.distinguished_name.push(DnType::CommonName, subject);
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
@@ -82,6 +92,7 @@ impl Authority {
         Client {
             root: self.issuer.der().clone(),
             identity: None,
+            name: None,
             versions: rustls::ALL_VERSIONS.to_vec(),
             protocols: vec![b"http/1.1".to_vec()],
         }
@@ -98,6 +109,7 @@ impl Default for Authority {
 pub struct Client {
     root: CertificateDer<'static>,
     identity: Option<Identity>,
+    name: Option<ServerName<'static>>,
     versions: Vec<&'static SupportedProtocolVersion>,
     protocols: Vec<Vec<u8>>,
 }
@@ -106,6 +118,12 @@ impl Client {
     /// Presents this client certificate on request.
     pub fn showing(mut self, identity: Identity) -> Self {
         self.identity = Some(identity);
+        self
+    }
+
+    /// Asks for this DNS name, and accepts only a certificate for it.
+    pub fn asking_for(mut self, name: &str) -> Self {
+        self.name = Some(ServerName::try_from(name.to_owned()).expect("a DNS name"));
         self
     }
 
@@ -140,7 +158,7 @@ impl Client {
             }
         };
         config.alpn_protocols = self.protocols;
-        let name = ServerName::from(peer.ip());
+        let name = self.name.unwrap_or(ServerName::from(peer.ip()));
         TlsConnector::from(Arc::new(config)).connect(name, TcpStream::connect(peer).await?).await
     }
 }

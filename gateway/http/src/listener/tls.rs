@@ -1,105 +1,132 @@
 //! TLS 1.2 and 1.3 for the listener, without early data. Certificates are reloaded when their files
 //! change. Open connections keep the old one.
+//!
+//! The files are polled. A watch would miss two reasons to try again: a corrected permission, and a
+//! certificate whose validity begins later.
+
+mod certificate;
+mod choice;
+mod files;
+mod inventory;
 
 use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
 use anyhow::Context as _;
 use arc_swap::ArcSwap;
-use oncegate_config::bounded::{self, DOCUMENT_BYTES_MAX};
-use oncegate_policy::loading::Watcher;
-use oncegate_policy::process::{ClientCertificate, ListenerTls};
-use rustls::pki_types::pem::{self, PemObject};
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use oncegate_policy::process::{ClientCertificate, TlsSettings};
+use rustls::ServerConnection;
+use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{ServerConfig, WebPkiClientVerifier};
-use rustls::{RootCertStore, ServerConnection};
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use x509_cert::der::Decode;
+
+use self::choice::Choice;
+use self::files::Snapshot;
+use self::inventory::Inventory;
+pub use self::inventory::{CertificateState, FailedRenewal};
 
 /// The ALPN protocols, in order of preference.
 const PROTOCOLS: [&[u8]; 2] = [HTTP2, b"http/1.1"];
 pub(super) const HTTP2: &[u8] = b"h2";
 
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Changed files are used when they have stayed the same for this long, so that their writer has finished.
+const QUIET_TIME: Duration = Duration::from_millis(200);
+
 /// The current TLS configuration for new connections.
 #[derive(Debug)]
 pub struct Tls {
     config: ArcSwap<ServerConfig>,
+    states: ArcSwap<Vec<CertificateState>>,
 }
 
 impl Tls {
-    /// Loads the files, and reloads them on every change until `stop` fires. An error at the start
-    /// names the bad file. An error at a reload is logged, and the old configuration stays.
-    pub fn start(files: ListenerTls, stop: CancellationToken) -> anyhow::Result<Arc<Self>> {
-        let paths = [Some(&files.certificate), Some(&files.key), files.client_ca.as_ref()];
-        let paths = paths.into_iter().flatten().cloned().collect();
-        // Watch before reading, so that no change is missed.
-        let (watcher, mut changed) =
-            Watcher::start(paths).context("the certificate's files cannot be watched")?;
-        let tls = Arc::new(Self { config: ArcSwap::new(config(&files)?) });
-        let serving = Arc::clone(&tls);
-        tokio::spawn(async move {
-            let _watcher = watcher;
-            while let Some(Some(())) = stop.run_until_cancelled(changed.recv()).await {
-                match config(&files) {
-                    Ok(config) => {
-                        serving.config.store(config);
-                        tracing::info!("TLS certificate reloaded");
-                    }
-                    Err(error) => tracing::error!(
-                        error = format!("{error:#}"),
-                        "the changed TLS certificate is invalid; the old one stays in use"
-                    ),
-                }
-            }
+    /// Loads the files, and follows them until `stop` fires. An error at startup names the bad file.
+    /// After that, a file that cannot be used is reported, and its former content stays in use.
+    pub(crate) fn follow(
+        settings: TlsSettings,
+        stop: CancellationToken,
+    ) -> anyhow::Result<Arc<Self>> {
+        let snapshot = Snapshot::read(&settings);
+        let inventory = Inventory::first(&settings, &snapshot, SystemTime::now())?;
+        let tls = Arc::new(Self {
+            config: ArcSwap::new(config(&settings, &inventory)?),
+            states: ArcSwap::from_pointee(inventory.states()),
         });
+        let polling = Arc::clone(&tls).poll(Arc::new(settings), snapshot, inventory);
+        tokio::spawn(stop.run_until_cancelled_owned(polling));
         Ok(tls)
     }
 
     pub(super) fn config(&self) -> Arc<ServerConfig> {
         self.config.load_full()
     }
+
+    pub(crate) fn states(&self) -> Arc<Vec<CertificateState>> {
+        self.states.load_full()
+    }
+
+    /// Ends only when the runtime shuts down.
+    async fn poll(
+        self: Arc<Self>,
+        settings: Arc<TlsSettings>,
+        mut known: Snapshot,
+        mut inventory: Inventory,
+    ) -> Option<()> {
+        let mut pause = POLL_INTERVAL;
+        loop {
+            sleep(pause).await;
+            let reading = Arc::clone(&settings);
+            let snapshot = spawn_blocking(move || Snapshot::read(&reading)).await.ok()?;
+            if snapshot != known {
+                (known, pause) = (snapshot, QUIET_TIME);
+                continue;
+            }
+            pause = POLL_INTERVAL;
+            let updating = move || (inventory.update(&snapshot, SystemTime::now()), inventory);
+            let has_changed;
+            (has_changed, inventory) = spawn_blocking(updating).await.ok()?;
+            // A new configuration has an empty session cache, so it is made only after a change.
+            if has_changed {
+                match config(&settings, &inventory) {
+                    Ok(config) => self.config.store(config),
+                    Err(error) => {
+                        tracing::error!(%error, "the changed TLS settings cannot be used")
+                    }
+                }
+            }
+            self.states.store(Arc::new(inventory.states()));
+        }
+    }
 }
 
-fn config(files: &ListenerTls) -> anyhow::Result<Arc<ServerConfig>> {
-    let chain = certificates("tls.certificate", &files.certificate)?;
-    let key = bounded::read(&files.key, DOCUMENT_BYTES_MAX)
-        .map_err(pem::Error::Io)
-        .and_then(|text| PrivateKeyDer::from_pem_slice(&text))
-        .with_context(|| format!("tls.key: no private key in {}", files.key.display()))?;
-    let provider = oncegate_tls::provider();
-    let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
+fn config(settings: &TlsSettings, inventory: &Inventory) -> anyhow::Result<Arc<ServerConfig>> {
+    let builder = ServerConfig::builder_with_provider(oncegate_tls::provider())
         .with_safe_default_protocol_versions()?;
-    let builder = match &files.client_ca {
-        None => builder.with_no_client_auth(),
-        Some(path) => {
-            let mut roots = RootCertStore::empty();
-            for root in certificates("tls.client_ca", path)? {
-                roots.add(root).context("tls.client_ca")?;
-            }
-            let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
-            let verifier = match files.client_certificate {
-                ClientCertificate::Required => verifier,
-                ClientCertificate::Optional | ClientCertificate::None => {
-                    verifier.allow_unauthenticated()
-                }
-            };
-            builder.with_client_cert_verifier(verifier.build().context("tls.client_ca")?)
-        }
-    };
-    // This also fails if the key does not match the certificate.
-    let mut config = builder.with_single_cert(chain, key).context("tls.certificate and tls.key")?;
+    let choice = Choice::new(inventory.certificates());
+    let mut config = builder
+        .with_client_cert_verifier(client_verifier(settings, inventory)?)
+        .with_cert_resolver(Arc::new(choice));
     config.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).to_vec();
     Ok(Arc::new(config))
 }
 
-fn certificates(
-    setting: &str,
-    path: &std::path::Path,
-) -> anyhow::Result<Vec<CertificateDer<'static>>> {
-    let read = bounded::read(path, DOCUMENT_BYTES_MAX).map_err(pem::Error::Io);
-    let read = read.and_then(|text| CertificateDer::pem_slice_iter(&text).collect());
-    let read: Vec<_> = read.with_context(|| format!("{setting}: {}", path.display()))?;
-    anyhow::ensure!(!read.is_empty(), "{setting}: no certificate in {}", path.display());
-    Ok(read)
+fn client_verifier(
+    settings: &TlsSettings,
+    inventory: &Inventory,
+) -> anyhow::Result<Arc<dyn ClientCertVerifier>> {
+    let Some(roots) = inventory.client_roots() else {
+        return Ok(WebPkiClientVerifier::no_client_auth());
+    };
+    let verifier = WebPkiClientVerifier::builder_with_provider(roots, oncegate_tls::provider());
+    let verifier = match settings.client_certificate {
+        ClientCertificate::Required => verifier,
+        ClientCertificate::Optional | ClientCertificate::None => verifier.allow_unauthenticated(),
+    };
+    verifier.build().context("tls.client_ca")
 }
 
 /// The subject of the verified client certificate, if there is one.

@@ -68,7 +68,8 @@ pub(super) struct Init {
     /// `authorization` (a token that does not change between retries),
     /// header:NAME, cookie:NAME, a header and a cookie with a comma between them, or `anyone` if all
     /// callers may see each other's answers. Not needed for a recipe that knows its caller, such as
-    /// webhooks.
+    /// webhooks. With `jwt` or --userinfo, further headers and cookies identify API keys and guests, as
+    /// in `jwt,header:X-Api-Key,cookie:cart`.
     #[arg(long, value_name = "CALLER")]
     caller: Option<String>,
     #[command(flatten)]

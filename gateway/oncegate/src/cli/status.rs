@@ -6,8 +6,8 @@ use std::io::Write;
 
 use clap::Args;
 use oncegate_admin_api::internal::{
-    AuditedRequest, Draining, Fleet, FleetDifference, FleetMember, Level, Process, Reload,
-    RouteStatus, RouteWarning, Status, UnknownTotals,
+    AuditedRequest, Certificate, CertificateState, Draining, Fleet, FleetDifference, FleetMember,
+    Level, Process, Reload, RouteStatus, RouteWarning, Status, UnknownTotals,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -116,6 +116,7 @@ fn print(
     if let Some(reload) = &status.last_reload {
         print_reload(out, reload, &status.route_warnings)?;
     }
+    print_certificates(out, &status.certificates)?;
     if let Some(fleet) = fleet {
         print_fleet(out, fleet)?;
     }
@@ -141,6 +142,27 @@ fn print_unknown(out: &mut dyn Write, unknown: Option<&UnknownTotals>) -> std::i
     let so_far = if complete { "" } else { " so far" };
     let advice = if total > 0 { "; see `oncegate keys unknown`" } else { "" };
     writeln!(out, "unknown      {total}{so_far}{advice}")
+}
+
+fn print_certificates(out: &mut dyn Write, certificates: &[Certificate]) -> std::io::Result<()> {
+    for Certificate { file, names, not_after, state, failed_renewal } in certificates {
+        let state = match state {
+            Some(CertificateState::Expired) => "EXPIRED at",
+            Some(CertificateState::ExpiresSoon) => "EXPIRES SOON, at",
+            Some(CertificateState::NotYetValid) => "NOT VALID YET, and expires at",
+            Some(CertificateState::Valid | CertificateState::Other) | None => "valid until",
+        };
+        match not_after {
+            Some(end) => {
+                writeln!(out, "certificate  {file} ({}): {state} {end}", names.join(", "))?
+            }
+            None => writeln!(out, "certificate  {file}")?,
+        }
+        if let Some(failure) = failed_renewal {
+            writeln!(out, "             renewal failed at {}: {}", failure.at, failure.reason)?;
+        }
+    }
+    Ok(())
 }
 
 fn print_fleet(out: &mut dyn Write, fleet: &Fleet) -> std::io::Result<()> {

@@ -77,7 +77,8 @@ table! {
             required "";
             example "identity";
         },
-        /// The path at `upstream`: of the key set, or of the issuer's OpenID discovery document.
+        /// The path at `upstream`: of the key set, or of the issuer's metadata (OpenID discovery or
+        /// RFC 8414).
         "path" => path: String {
             required "";
             example "/.well-known/jwks.json";

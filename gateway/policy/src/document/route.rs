@@ -6,7 +6,7 @@ use figment::value::Value;
 use http::HeaderName;
 use oncegate_config::form::Form;
 use oncegate_config::reader::{At, Field, List, Node, Read};
-use oncegate_config::scalar::{choice, choices};
+use oncegate_config::scalar::{OneOrMore, choice, choices};
 use oncegate_config::size::Size;
 use oncegate_config::table::table;
 use oncegate_config::time::UtcTime;
@@ -22,6 +22,7 @@ use crate::responses::settle::StatusEntry;
 use crate::responses::stream::StreamDocument;
 use crate::routes::guard::{InFlight, MissingKey, Mode, OnPluginError, OnStoreError};
 use crate::routes::keep_unknown::KeepUnknown;
+use crate::routes::scope_fallback::FallbackEntry;
 use crate::values::headers::{CookieName, Header, HeaderPattern};
 use crate::values::host::Host;
 use crate::values::json::JsonPointer;
@@ -104,9 +105,13 @@ table! {
             see "[Scope](scopes.md)";
             example { "header": "X-Api-Key" };
         },
-        /// A header that identifies the caller of a request that lacks the header of `scope`, for an API
-        /// that accepts a credential in either.
-        "scope_fallback" => scope_fallback: Header { example "X-Api-Key"; },
+        /// What identifies a caller whom `scope` does not identify. Beside a header, it is one other header.
+        /// Beside an authenticator, it lists headers and `"cookie:NAME"`: a credential that is no user's,
+        /// such as an API key, is then its own caller, and your API decides whether to accept it.
+        "scope_fallback" => scope_fallback: OneOrMore<FallbackEntry> {
+            see "[Callers who are not users](scopes.md#callers-who-are-not-users)";
+            example "X-Api-Key";
+        },
         /// What must be equal in two requests with the same key.
         "fingerprint" => fingerprint: FingerprintDocument { default { "mode": "raw" }; },
         /// What becomes of earlier keys after a change of `operation`, `key`, `scope` or `fingerprint`:

@@ -139,6 +139,9 @@ table! {
             default "off";
             see "[Logs and traces](../operations/deployment.md#logs-and-traces)";
         },
+        /// Add the client's address, the host and the path without its query to each line of the access
+        /// log. A path can hold a secret, such as the token of a webhook.
+        "access_log_request" => access_log_request: bool { default false; },
     }
 }
 
@@ -151,6 +154,13 @@ table! {
         "certificate" => certificate: String { example "tls/gateway.pem"; },
         /// PEM file with the private key of the certificate.
         "key" => key: String { example "tls/gateway.key"; },
+        /// A directory with one subdirectory for each certificate. That has `fullchain.pem` and
+        /// `privkey.pem`, or `tls.crt` and `tls.key`. A client gets the certificate for the name that it
+        /// asks for, or else `certificate`. A new subdirectory needs no restart.
+        "directory" => directory: String {
+            see "[Certificates](../operations/certificates.md)";
+            example "/etc/oncegate/tls";
+        },
         /// PEM file with the authorities that sign client certificates.
         "client_ca" => client_ca: String { example "tls/clients.pem"; },
         /// Whether clients show a certificate. An invalid one is refused in either case.

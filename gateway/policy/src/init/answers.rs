@@ -155,6 +155,8 @@ pub struct Caller {
     pub(super) cookie: Option<String>,
     /// The header has a JWT, whose subject is the caller.
     pub(super) is_jwt: bool,
+    /// Further headers and cookies, as `scope_fallback` has them. They need an authenticator.
+    pub(super) further: Vec<String>,
 }
 
 impl FromStr for Caller {
@@ -177,8 +179,11 @@ impl FromStr for Caller {
             if HeaderName::try_from(name).is_err() {
                 return Err(format!("must have only the name of the {source}, without a value"));
             }
-            if slot.replace(name.to_owned()).is_some() {
-                return Err("must have at most one header and one cookie".to_owned());
+            match slot {
+                None => *slot = Some(name.to_owned()),
+                Some(_) if source == "cookie" => caller.further.push(format!("cookie:{name}")),
+                Some(_) if source == "header" => caller.further.push(name.to_owned()),
+                Some(_) => return Err(format!("must have `{source}` once, before other headers")),
             }
         }
         Ok(caller)

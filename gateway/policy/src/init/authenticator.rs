@@ -126,7 +126,7 @@ pub(super) fn text(
 fn jwt(issuer: &Issuer, audiences: &[String]) -> String {
     let mut text = format!(
         "\n# A key belongs to the user in the token, also after a refresh. The provider's public keys are\n\
-         # found by OpenID discovery. A key with a bad token gets 401.\n\
+         # found by OpenID discovery. A key with an expired token gets 401.\n\
          [auth.{NAME}.jwt]\nkeys = {{ upstream = {}, path = {} }}\nalgorithms = {}\n\
          issuer = {}  # exactly the `iss` of a token\naudience = {}\n",
         quoted(PROVIDER),
@@ -148,10 +148,11 @@ fn forward(userinfo: &Userinfo, field: Option<&JsonPointer>, caller: &Caller, ap
     let field = field.map_or(if is_openid { "/sub" } else { "/id" }, JsonPointer::as_str);
     let headers = [caller.header.as_deref(), caller.cookie.as_ref().map(|_| "Cookie")];
     format!(
-        "\n# Before each write, the gateway asks this endpoint who the user is. A key belongs to that user, also\n\
-         # with a new token or session.\n\
+        "\n# Before each write with a key, the gateway asks this endpoint who the user is. A key belongs to that\n\
+         # user, also with a new token or session.\n\
          [auth.{NAME}.forward]\nupstream = {}\npath = {}\nheaders = {}\n\
-         principal = {}  # a field that no two users share\n",
+         principal = {}  # a field that no two users share\n\
+         raw_path = true  # this endpoint has no rules for paths, so a path may have `%2F`\n",
         quoted(if userinfo.endpoint.is_some() { PROVIDER } else { app }),
         quoted(&userinfo.path),
         headers.into_iter().flatten().collect::<Array>(),

@@ -1,6 +1,6 @@
 //! Puts the operator's caller into a route of a recipe, with the settings that depend on the scope.
 
-use toml_edit::{InlineTable, Item, Table};
+use toml_edit::{Array, InlineTable, Item, Table};
 
 use super::answers::Caller;
 use super::authenticator;
@@ -84,7 +84,21 @@ pub(super) fn put_user(caller: &Caller, route: &mut Table) -> Result<(), String>
     let comment = "a sign-in passes, and so does a refresh without a key";
     set_with_comment(route, "missing_scope", "forward", comment);
     route.remove("stable_scope");
-    route.remove("scope_fallback");
+    let cookie = caller.cookie.iter().map(|name| format!("cookie:{name}"));
+    let mut credentials: Vec<String> = caller.header.iter().cloned().chain(cookie).collect();
+    // The recipe's own fallback stays, such as the header in which some SDKs send an API key.
+    let own = route.get("scope_fallback").and_then(Item::as_str).map(str::to_owned);
+    for name in caller.further.iter().cloned().chain(own) {
+        let is_same = |other: &String| match name.starts_with("cookie:") {
+            true => *other == name,
+            false => other.eq_ignore_ascii_case(&name),
+        };
+        if !credentials.iter().any(is_same) {
+            credentials.push(name);
+        }
+    }
+    let comment = "an API key or a guest is its own caller";
+    set_with_comment(route, "scope_fallback", Array::from_iter(credentials), comment);
     // One user may have several browsers, and each has its own session.
     if keeps_cookies(route) {
         route.remove("replay_keep");

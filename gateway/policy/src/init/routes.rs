@@ -52,7 +52,6 @@ pub(crate) struct Joined {
 struct Used {
     key_header: bool,
     user: bool,
-    cookie: bool,
 }
 
 impl Used {
@@ -65,9 +64,9 @@ impl Used {
             Err(
                 "--caller: `jwt` needs an issuer, and a recipe whose callers send tokens, such as json",
             )
-        } else if jwt.is_some_and(|caller| caller.cookie.is_some()) && !self.cookie {
+        } else if answers.caller.is_some_and(|caller| !caller.further.is_empty()) && !self.user {
             Err(
-                "--caller: a cookie beside `jwt` is only for forms. For an API that takes both, use `--caller authorization,cookie:NAME --userinfo /me`",
+                "--caller: must have at most one header and one cookie, unless it has `jwt` or you add --userinfo",
             )
         } else if answers.user_check.is_some() && !self.user {
             Err(
@@ -89,7 +88,6 @@ pub(super) fn join(parts: &[Part], answers: Answers<'_>) -> Result<Joined, Strin
         used.key_header |=
             answers.key_header.is_some_and(|name| key_header::replace(&mut document, name));
         used.user |= edit::routes(&document).any(|route| caller::has_scope(route, "auth"));
-        used.cookie |= edit::routes(&document).any(|route| caller::has_scope(route, "cookie"));
         document.remove("edition");
         if let Some(Item::Table(listener)) = document.remove("listener") {
             joined.listener.extend(listener);

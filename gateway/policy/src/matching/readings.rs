@@ -26,7 +26,7 @@ const RESPELLINGS: [Rewriting; 3] = [
 ];
 
 /// What servers do to an ambiguous path, except for decoding its slashes.
-const RESTRUCTURINGS: [Rewriting; 7] = [
+const RESTRUCTURINGS: [Rewriting; 9] = [
     |path| decoded(path, |byte| byte != b'/'),
     |path| path.replace('\\', "/"),
     // Servlet containers drop the parameters of each segment. Others drop all that follows.
@@ -35,6 +35,9 @@ const RESTRUCTURINGS: [Rewriting; 7] = [
     // A proxy has decoded these characters, and the next server parses the result.
     |path| before(path, &['?', '#']).to_owned(),
     |path| path.replace("//", "/"),
+    // URL parsers drop tabs and line breaks, routers trim them, and C strings end at a NUL.
+    |path| without_controls(path, false),
+    |path| without_controls(path, true),
     // A URL parser reads `//name/rest` as a host and a path.
     |path| match path.starts_with("//") {
         true => format!("/{}", path.trim_start_matches('/').split_once('/').unwrap_or_default().1),
@@ -73,7 +76,7 @@ pub(crate) fn normalised(path: &str) -> String {
     out
 }
 
-/// Refuses a path that is malformed, or has a dot segment or a control character in any reading.
+/// Refuses a path that is malformed, has an encoded NUL, or has a dot segment in any reading.
 pub(crate) fn check_decoded(sent: &str) -> Result<(), PathError> {
     if !sent.starts_with('/') {
         return Err(PathError::NotAbsolute);
@@ -90,12 +93,16 @@ pub(crate) fn check_decoded(sent: &str) -> Result<(), PathError> {
     for _ in 0..ENCODINGS_MAX {
         path = characters(&path).map(|(byte, _)| byte).collect();
     }
-    let mut pieces = path.split(|byte| b"/\\;?#".contains(byte));
+    // A server may end a segment at a control character, or drop that character.
+    let has_dot_segment = |path: &[u8]| {
+        let mut pieces = path.split(|byte| b"/\\;?#".contains(byte) || byte.is_ascii_control());
+        pieces.any(|piece| piece == b"." || piece == b"..")
+    };
     if characters(&path).any(|(_, is_escape)| is_escape) {
         Err(PathError::EncodedTwice)
-    } else if path.iter().any(u8::is_ascii_control) {
+    } else if sent.contains("%00") {
         Err(PathError::EncodedDelimiter)
-    } else if pieces.any(|piece| piece == b"." || piece == b"..") {
+    } else if has_dot_segment(&path) {
         Err(PathError::DotSegment)
     } else {
         Ok(())
@@ -128,6 +135,21 @@ fn decoded(path: &str, is_chosen: fn(u8) -> bool) -> String {
             true => out.push(char::from(byte)),
             false => push_escape(&mut out, byte),
         }
+    }
+    out
+}
+
+/// Drops the encoded control characters. With `ends_there`, it also drops all that follows the first one.
+fn without_controls(path: &str, ends_there: bool) -> String {
+    let (mut out, mut at) = (String::with_capacity(path.len()), 0);
+    for (byte, is_escape) in characters(path.as_bytes()) {
+        let end = at + if is_escape { 3 } else { 1 };
+        match byte.is_ascii_control() {
+            true if ends_there => break,
+            true => {}
+            false => out.push_str(path.get(at..end).unwrap_or_default()),
+        }
+        at = end;
     }
     out
 }

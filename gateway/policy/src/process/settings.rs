@@ -2,18 +2,21 @@
 
 use crate::process::recording::Recording;
 use crate::process::sections::{
-    Admin, Drain, Listener, ListenerTls, Overload, PluginCache, PluginDownloads, PluginLimits,
-    ProblemSettings, Sealing, Secrets,
+    Admin, Drain, Listener, Overload, PluginCache, PluginDownloads, PluginLimits, ProblemSettings,
+    Sealing, Secrets,
 };
 use crate::process::store::StoreSettings;
+use crate::process::tls::TlsSettings;
 
 /// Everything except upstreams, authenticators, plugins and routes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// `[listener]`
     pub listener: Listener,
+    /// `listener.access_log_request`. [`Listener`] is a released type, and cannot gain a field.
+    pub access_log_request: bool,
     /// `[tls]`. `None` if clients connect without TLS.
-    pub tls: Option<ListenerTls>,
+    pub tls: Option<TlsSettings>,
     /// `[overload]`
     pub overload: Overload,
     /// `[admin]`
@@ -44,6 +47,7 @@ impl Settings {
         // No `..` here: a new section must not compile until it is listed below or ignored.
         let Self {
             listener,
+            access_log_request,
             tls,
             overload,
             admin,
@@ -58,7 +62,10 @@ impl Settings {
             recording: _,
         } = self;
         let sections = [
-            ("listener", *listener == loaded.listener),
+            (
+                "listener",
+                *listener == loaded.listener && *access_log_request == loaded.access_log_request,
+            ),
             ("tls", *tls == loaded.tls),
             ("overload", *overload == loaded.overload),
             ("admin", *admin == loaded.admin),

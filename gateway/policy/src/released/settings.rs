@@ -17,6 +17,7 @@ pub use crate::process::sections::{
 use crate::process::settings as own;
 use crate::process::store::StoreSettings;
 use crate::process::store_url::StoreAddress;
+use crate::process::tls::{CertificateFiles, TlsSettings};
 
 /// Everything except upstreams, authenticators, plugins and routes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,7 +100,7 @@ pub enum StoreUrl {
 
 common_fields! {
     settings:
-    listener, tls, overload, admin, drain, secrets, sealing, plugin_limits, plugin_cache,
+    listener, overload, admin, drain, secrets, sealing, plugin_limits, plugin_cache,
     plugin_downloads, problems, recording
 }
 
@@ -117,13 +118,39 @@ impl Settings {
     }
 
     pub(super) fn of(settings: &own::Settings) -> Result<Self, Problems> {
-        Ok(settings!(settings => Self { store: Store::of(&settings.store)? }))
+        let refusal = |field: &str| {
+            let problem = not_expressible(field.to_owned(), "is a newer setting");
+            Problems::of(vec![problem]).expect("there is a problem")
+        };
+        if settings.access_log_request {
+            return Err(refusal("listener.access_log_request"));
+        }
+        let tls = match settings.tls.clone() {
+            None => None,
+            Some(TlsSettings {
+                default: Some(CertificateFiles { certificate, key }),
+                directory: None,
+                client_ca,
+                client_certificate,
+            }) => Some(ListenerTls { certificate, key, client_ca, client_certificate }),
+            Some(_) => return Err(refusal("tls.directory")),
+        };
+        Ok(settings!(settings => Self { tls, store: Store::of(&settings.store)? }))
     }
 }
 
 impl From<&Settings> for own::Settings {
     fn from(settings: &Settings) -> Self {
-        settings!(settings => Self { store: StoreSettings::from(&settings.store) })
+        let (tls, store) =
+            (settings.tls.clone().map(Into::into), StoreSettings::from(&settings.store));
+        settings!(settings => Self { tls, store, access_log_request: false })
+    }
+}
+
+impl From<ListenerTls> for TlsSettings {
+    fn from(ListenerTls { certificate, key, client_ca, client_certificate }: ListenerTls) -> Self {
+        let default = Some(CertificateFiles { certificate, key });
+        Self { default, directory: None, client_ca, client_certificate }
     }
 }
 

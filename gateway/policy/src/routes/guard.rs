@@ -14,6 +14,7 @@ use crate::responses::settle::SettleTable;
 use crate::responses::stream::StreamSettings;
 use crate::routes::key_rule::{FingerprintRule, Overlap, ScopeSource};
 use crate::routes::probe::Probe;
+use crate::routes::scope_fallback::ScopeFallback;
 use crate::values::headers::ReplayDrop;
 
 /// The validated settings of a route that has `key`.
@@ -28,9 +29,9 @@ pub struct Guard {
     pub lists_methods: bool,
     /// The source of the scope.
     pub scope: ScopeSource,
-    /// The scope of a request that lacks the header of `scope`. Such a request has no record
-    /// without this setting, so it is no part of the epoch.
-    pub scope_fallback: Option<ScopeSource>,
+    /// The scope of a request that lacks the header of `scope`, or in which its authenticator finds
+    /// nobody. Such a request has no record without this setting, so it is no part of the epoch.
+    pub scope_fallback: Option<ScopeFallback>,
     /// What to do with a request that lacks its scope, if the route says so. See
     /// [`Guard::forwards_without_scope`].
     pub missing_scope: Option<MissingKey>,
@@ -112,7 +113,12 @@ impl Guard {
         let replaces = |fallback: &&ScopeSource| {
             (is_sent(usual), is_sent(fallback)) == (Some(false), Some(true))
         };
-        self.scope_fallback.as_ref().filter(replaces).unwrap_or(usual)
+        self.fallback_sources().iter().find(replaces).unwrap_or(usual)
+    }
+
+    /// The entries of `scope_fallback`.
+    pub fn fallback_sources(&self) -> &[ScopeSource] {
+        self.scope_fallback.as_ref().map_or(&[], |fallback| &fallback.sources)
     }
 
     /// Whether a request without its scope is forwarded unprotected, and not refused. A visitor has no

@@ -68,7 +68,7 @@ pub enum PathRefusal {
     Invalid(#[from] PathError),
     /// Some reading of it leaves its route.
     #[error(
-        "servers disagree about `%2F`, `//`, `;`, `\\` and double encoding, and some would read this path as that of another route"
+        "servers disagree about `%2F`, `//`, `;`, `\\`, control characters and double encoding, and some would read this path as that of another route"
     )]
     OtherRoute,
     /// It has more readings than the gateway checks.

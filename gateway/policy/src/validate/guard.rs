@@ -14,6 +14,7 @@ use crate::document::route::{EXPIRED_STATUS, RouteDocument, ScopeField, SettleDo
 use crate::responses::stream::OnDisconnect;
 use crate::routes::guard::{Guard, Mode};
 use crate::routes::key_rule::{Overlap, ScopeSource};
+use crate::routes::scope_fallback::ScopeFallback;
 use crate::values::headers::ReplayDrop;
 
 /// Returns `None` if the scope is missing or invalid.
@@ -45,7 +46,9 @@ pub(super) fn guard(
         lists_methods: false,
         // Set below, so that an invalid scope does not hide other errors.
         scope: ScopeSource::Shared,
-        scope_fallback: document.scope_fallback.value().map(|name| ScopeSource::Header(name.0)),
+        scope_fallback: document.scope_fallback.value().map(|entries| ScopeFallback {
+            sources: entries.0.into_iter().map(|entry| entry.0).collect(),
+        }),
         missing_scope: document.missing_scope.value(),
         only_forms: document.only_forms.value,
         only_consecutive: document.only_consecutive.value,
@@ -109,11 +112,8 @@ pub(super) fn guard(
             "needs a scope that tells callers apart: with \"shared\", any client's write between two clicks would let the second one run",
         );
     }
-    if let Some(fallback) = &guard.scope_fallback
-        && (scope.header().is_none() || scope.cookie().is_some() || *fallback == scope)
-    {
-        let field = place.member("scope_fallback", place.origin.clone());
-        report.problem(&field, "needs scope = { header = \"NAME\" } with another header");
+    if let Some(Err(rule)) = guard.scope_fallback.as_ref().map(|it| check_fallback(it, &scope)) {
+        report.problem(&place.member("scope_fallback", place.origin.clone()), rule);
     }
     let guard = Guard { scope, ..guard };
     kept_cookies::warn(&guard, place, references, report);
@@ -129,6 +129,20 @@ pub(super) fn guard(
             ..guard
         },
     })
+}
+
+fn check_fallback(fallback: &ScopeFallback, scope: &ScopeSource) -> Result<(), &'static str> {
+    let sources = fallback.sources.as_slice();
+    let has_repeat = (1..sources.len()).any(|at| sources[..at].contains(&sources[at]));
+    match (scope, sources) {
+        (_, []) => Err("must name a header or a cookie"),
+        _ if has_repeat => Err("must not name a header or a cookie twice"),
+        (ScopeSource::Principal { .. }, _) => Ok(()),
+        (ScopeSource::Header(_), [other @ ScopeSource::Header(_)]) if other != scope => Ok(()),
+        (ScopeSource::Header(_) | ScopeSource::Cookie { .. } | ScopeSource::Shared, _) => Err(
+            "needs scope = { header = \"NAME\" } with another header, or scope = { auth = \"NAME\" }. Only an authenticator can have a cookie or several entries here",
+        ),
+    }
 }
 
 /// Whether the operator has configured `settle`. The fields that an edition sets do not count:

@@ -6,7 +6,8 @@ use oncegate_config::reader::Report;
 use super::memory::Fitted;
 use super::references::path_in;
 use crate::document::settings::{ListenerDocument, OverloadDocument, TlsDocument};
-use crate::process::sections::{ClientCertificate, Listener, ListenerTls, Overload};
+use crate::process::sections::{ClientCertificate, Listener, Overload};
+use crate::process::tls::{CertificateFiles, TlsSettings};
 
 pub(super) fn listener(document: ListenerDocument) -> Listener {
     Listener {
@@ -37,12 +38,16 @@ pub(super) fn listener(document: ListenerDocument) -> Listener {
 }
 
 /// `None` without TLS.
-pub(super) fn tls(document: TlsDocument, report: &Report) -> Option<ListenerTls> {
+pub(super) fn tls(document: TlsDocument, report: &Report) -> Option<TlsSettings> {
     let client_certificate = document.client_certificate.value;
     let requests_certificate = client_certificate != ClientCertificate::None;
+    let needs_pair = document.directory.is_absent()
+        || !document.certificate.is_absent()
+        || !document.key.is_absent();
     let keys = [
-        ("certificate", &document.certificate, true),
-        ("key", &document.key, true),
+        ("certificate", &document.certificate, needs_pair),
+        ("key", &document.key, needs_pair),
+        ("directory", &document.directory, false),
         ("client_ca", &document.client_ca, requests_certificate),
     ];
     let configured = keys.iter().find_map(|(_, field, _)| field.place());
@@ -56,9 +61,12 @@ pub(super) fn tls(document: TlsDocument, report: &Report) -> Option<ListenerTls>
         let rule = "needs `client_certificate` to be \"optional\" or \"required\"";
         report.problem(place, rule);
     }
-    Some(ListenerTls {
-        certificate: path_in(document.certificate)?,
-        key: path_in(document.key)?,
+    let pair = path_in(document.certificate).zip(path_in(document.key));
+    let default = pair.map(|(certificate, key)| CertificateFiles { certificate, key });
+    let directory = path_in(document.directory);
+    (default.is_some() || directory.is_some()).then_some(TlsSettings {
+        default,
+        directory,
         client_ca: path_in(document.client_ca),
         client_certificate,
     })

@@ -53,6 +53,7 @@ fn a_path_goes_upstream_in_the_clients_bytes() {
         ("/shop;jsessionid=1/cart", "rest"),
         ("/fetch/https://a.example/b", "rest"),
         ("/files/a%252Fb%5Cc", "rest"),
+        ("/files/Icon%0D", "rest"),
     ] {
         assert_eq!(served(&policy, sent), Ok((operation.to_owned(), sent.to_owned())));
     }
@@ -66,7 +67,8 @@ fn a_path_that_may_be_a_guarded_one_is_respelled_or_refused() {
         assert_eq!(served(&policy, sent).expect("served").1, forwarded);
     }
     let paths = "/v1%2Fpay /v1%252fpay /v1//pay //v1/pay //h/v1/pay /v1\\pay /v1%5Cpay /v1;a/pay \
-                 /v1/pay;a/b /v1/pay%2F /v1/pay// /v1/%2570ay /v1%2Fpay%3Fa";
+                 /v1/pay;a/b /v1/pay%2F /v1/pay// /v1/%2570ay /v1%2Fpay%3Fa /v1/pay%0A /v1/p%09ay \
+                 /v1/pay%2500.png";
     for sent in paths.split(' ') {
         assert_eq!(served(&policy, sent), Err(PathRefusal::OtherRoute), "{sent}");
         assert!(policy.resolve("h", "GET", sent).is_ok(), "GET {sent} is not guarded");
@@ -74,7 +76,7 @@ fn a_path_that_may_be_a_guarded_one_is_respelled_or_refused() {
 }
 
 #[test]
-fn dot_segments_and_control_characters_are_refused_in_every_reading() {
+fn dot_segments_in_any_reading_and_an_encoded_nul_are_refused() {
     let policy = policy(&[("any", "/{*rest}", "ambiguous_paths = \"allow\"")]);
     let refused = |sent: &str, error: PathError| {
         assert_eq!(served(&policy, sent), Err(error.into()), "{sent}");
@@ -82,7 +84,8 @@ fn dot_segments_and_control_characters_are_refused_in_every_reading() {
     for sent in ["/a/../b", "/a%2F..%2Fb", "/a/..;/b", "/a\\.", "/a/%252e%252e/b"] {
         refused(sent, PathError::DotSegment);
     }
-    refused("/a%250d", PathError::EncodedDelimiter);
+    refused("/a/.%09./b", PathError::DotSegment);
+    refused("/a%00", PathError::EncodedDelimiter);
     refused("/a%2F%", PathError::BadEncoding);
     refused("/%2525252525252F", PathError::EncodedTwice);
     let long = "/a;b%2F%5C+//".repeat(2_000);

@@ -18,7 +18,7 @@ use oncegate_policy::responses::{
 };
 use oncegate_policy::routes::{
     Guard, InFlight, MissingKey, OldKeys, OnPluginError, OnStoreError, Overlap, Probe, ProbeAnswer,
-    Route,
+    Route, ScopeFallback,
 };
 
 use super::level;
@@ -159,7 +159,7 @@ fn guard_settings(guard: &Guard) -> api::GuardSettings {
         only_forms: *only_forms,
         only_consecutive: *only_consecutive,
         scope: describe_scope(scope),
-        scope_fallback: scope_fallback.as_ref().and_then(|it| it.header()).map(str::to_owned),
+        scope_fallback: scope_fallback.as_ref().map(ScopeFallback::describe),
         fingerprint: describe_comparison(fingerprint),
         overlap: overlap_setting(overlap),
         retention: retention.spelled(),

@@ -55,6 +55,7 @@ pub(super) async fn show(State(gateway): State<Arc<Gateway>>) -> SortedJson<api:
         },
         warnings: setup_warnings,
         route_warnings: level::warnings(&gateway, &generation),
+        certificates: super::certificates::status(&gateway),
         last_reload: gateway.last_reload().as_ref().map(reload_of),
         routes: routes.collect(),
         plugins: plugins.collect(),

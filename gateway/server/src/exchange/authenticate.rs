@@ -6,12 +6,15 @@ use std::time::SystemTime;
 
 use http::request::Parts;
 
+use super::execution::repeats;
 use super::execution::stage::{Buffered, Exit};
-use super::keys::identity::CallerDetails;
+use super::keys::identity::{CallerDetails, CredentialRole};
 use super::request::context::Context;
 use crate::base::blocking_pool::is_large;
+use crate::base::pass_reason::PassReason;
 use crate::base::problem::Problem;
-use crate::rules::auth::Authenticated;
+use crate::rules::auth::identification::{Denial, Unidentified, is_sent};
+use crate::rules::auth::{Authenticated, Authenticator};
 
 /// The authenticated caller.
 #[derive(Clone, Debug, Default)]
@@ -23,9 +26,87 @@ pub(crate) struct Caller {
     pub(crate) refusal: Option<Box<Problem>>,
 }
 
-/// Runs the route's authenticator, if its scope names one.
-pub(crate) async fn caller(context: &Context, parts: &Parts) -> Result<Caller, Exit> {
-    find(context, parts).await.map_err(|problem| refuse(context, &problem))
+/// Runs the route's authenticator, if its scope names one. `passes` says why the request is forwarded without
+/// protection whoever sends it, if that is known.
+pub(crate) async fn caller(
+    context: &Context,
+    parts: &Parts,
+    passes: Option<PassReason>,
+) -> Result<Caller, Exit> {
+    // For `only_consecutive`, a write without a key is noted under its caller.
+    if passes.is_some_and(|why| !repeats::counts_unprotected(context, why)) {
+        return Ok(Caller::default());
+    }
+    let guard = context.guard();
+    let auth = guard.scope.auth().filter(|_| guard.scope_fallback.is_some());
+    let auth = auth.and_then(|name| context.generation.auth(name));
+    let Some(auth) = auth.filter(|_| !plugins_read_principal(context)) else {
+        return find(context, parts).await.map_err(|problem| refuse(context, &problem));
+    };
+    let (own, credential) = match Box::pin(identify(context, auth, parts)).await {
+        Ok(user) if auth.can_forget_a_user() => (Some(user), CredentialRole::OfUser),
+        Ok(user) => (Some(user), CredentialRole::None),
+        Err(Unidentified::Nobody(refusal))
+            if guard.forwards_without_scope() || has_fallback(context, parts) =>
+        {
+            (None, CredentialRole::Caller(Arc::new(refusal)))
+        }
+        // The body decides whether it passes without a key.
+        Err(Unidentified::Refused(Denial { problem, response }))
+            if guard.forwards_without_scope() && (response.is_none() || passes.is_some()) =>
+        {
+            return Ok(Caller { refusal: Some(Box::new(problem)), ..Caller::default() });
+        }
+        Err(Unidentified::Nobody(refusal) | Unidentified::Refused(refusal)) => {
+            count_refusal(context, &refusal.problem);
+            let reply = context.problem(&refusal.problem);
+            return Err(reply.relaying(refusal.response.as_deref()).into());
+        }
+    };
+    let mut caller = with_former(context, parts, own).await;
+    caller.details.credential = credential;
+    Ok(caller)
+}
+
+/// During an overlap, a credential is nobody's only if the earlier authenticator does not refuse it either. That
+/// one may have recorded the first attempt under a user.
+async fn identify(
+    context: &Context,
+    auth: &Authenticator,
+    parts: &Parts,
+) -> Result<Authenticated, Unidentified> {
+    let (guard, client) = (context.guard(), Some(&context.gateway.upstream));
+    let found = auth.identify(parts, client, guard.fallback_sources()).await;
+    let problem = match &found {
+        // A credential that is its own caller makes records by this rule too.
+        Err(Unidentified::Nobody(_)) if has_fallback(context, parts) => None,
+        Err(Unidentified::Nobody(denial) | Unidentified::Refused(denial)) => Some(&denial.problem),
+        Ok(_) => None,
+    };
+    context.generation.new_auths.note(guard.scope.auth().unwrap_or_default(), problem);
+    if matches!(found, Err(Unidentified::Nobody(_))) {
+        let earlier = context.route.old_keys(SystemTime::now);
+        let names: Vec<&str> = earlier.filter_map(|(old, _)| old.scope.auth()).collect();
+        for name in names.into_iter().filter(|name| guard.scope.auth() != Some(name)) {
+            if let Some(earlier) = context.generation.auth(name)
+                && let refused @ Err(Unidentified::Refused(_)) =
+                    earlier.identify(parts, client, guard.fallback_sources()).await
+            {
+                return refused;
+            }
+        }
+    }
+    found
+}
+
+fn has_fallback(context: &Context, parts: &Parts) -> bool {
+    context.guard().fallback_sources().iter().any(|source| is_sent(source, &parts.headers))
+}
+
+/// Whether a key may depend on the principal. Then only the authenticator can say if a request has one.
+pub(super) fn plugins_read_principal(context: &Context) -> bool {
+    let mut plugins = context.guard().plugins.iter().filter_map(|it| context.generation.plugin(it));
+    plugins.any(|plugin| plugin.manifest().needs.principal)
 }
 
 /// Verifies the signature of a webhook, if a plugin of the route has `verify`. This runs before the
@@ -79,11 +160,16 @@ async fn find(context: &Context, parts: &Parts) -> Result<Caller, Problem> {
         },
         None => None,
     };
+    Ok(with_former(context, parts, own).await)
+}
+
+/// The caller with `own` as its user, and with what the authenticators of the overlaps find.
+async fn with_former(context: &Context, parts: &Parts, own: Option<Authenticated>) -> Caller {
     let former = former_callers(context, parts, own.as_ref()).await;
     let (principal, tenant) =
         own.map(|found| (Some(found.principal), found.tenant)).unwrap_or_default();
-    let details = CallerDetails { tenant, former };
-    Ok(Caller { principal, details, refusal: None })
+    let details = CallerDetails { tenant, former, credential: CredentialRole::None };
+    Caller { principal, details, refusal: None }
 }
 
 /// Runs each authenticator of the route's overlaps once. `own` is the result of the route's own one.
@@ -98,11 +184,20 @@ async fn former_callers(
         let Some(auth) = old.scope.auth().filter(is_new) else { continue };
         let found = match context.guard().scope.auth() == Some(auth) {
             true => own.cloned(),
-            false => Box::pin(run(context, auth, parts)).await.ok(),
+            false => Box::pin(former_user(context, auth, parts)).await,
         };
         all.push((auth.to_owned(), found));
     }
     all
+}
+
+/// The route may have had `scope_fallback` then, with which a JWT can have further forms.
+async fn former_user(context: &Context, auth: &str, parts: &Parts) -> Option<Authenticated> {
+    if let Ok(user) = run(context, auth, parts).await {
+        return Some(user);
+    }
+    let loaded = context.generation.auth(auth).filter(|loaded| !loaded.calls_a_service())?;
+    loaded.identify(parts, Some(&context.gateway.upstream), &[]).await.ok()
 }
 
 async fn run(context: &Context, auth: &str, parts: &Parts) -> Result<Authenticated, Problem> {

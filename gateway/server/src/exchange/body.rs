@@ -16,6 +16,7 @@ use tokio::time::timeout;
 
 use self::early::Unfinished;
 pub(super) use self::reader::{BodyReader, Stop, prepend};
+pub(super) use self::unauthenticated::passes_unasked;
 use self::view::headless_view_of;
 pub(crate) use self::view::view_of;
 use super::authenticate::Caller;

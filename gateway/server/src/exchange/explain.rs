@@ -22,6 +22,7 @@ use super::route::host_name;
 use crate::base::fingerprint::{LargeValues, fingerprint_of};
 use crate::base::pass_reason::PassReason;
 use crate::base::problem::Problem;
+use crate::rules::auth::identification::Unidentified;
 use crate::rules::auth::{Authenticated, Authenticator, Tenant};
 use crate::rules::epoch;
 use crate::rules::generation::Generation;
@@ -111,8 +112,8 @@ pub async fn explain(
         {
             None
         }
-        Some(auth) => match authenticate(auth, &parts, known).await {
-            Ok(caller) => Some(caller),
+        Some(auth) => match authenticate(auth, &parts, known, guard.fallback_sources()).await {
+            Ok(caller) => caller,
             Err(why) => {
                 let mut why =
                     format!("the caller is not authenticated: {why} Name one with `--as`.");
@@ -200,12 +201,21 @@ async fn authenticate(
     auth: &Authenticator,
     parts: &Parts,
     known: Option<&str>,
-) -> Result<Authenticated, String> {
+    fallback: &[ScopeSource],
+) -> Result<Option<Authenticated>, String> {
     if let Some(known) = known {
-        return Ok(Authenticated { principal: known.to_owned(), tenant: Tenant::default() });
+        return Ok(Some(Authenticated { principal: known.to_owned(), tenant: Tenant::default() }));
     }
     let asks = "An upstream would have to be asked, and nothing is sent here.";
-    auth.authenticate(parts, None).await.map_err(|problem| {
+    let found = match fallback {
+        [] => auth.authenticate(parts, None).await.map(Some),
+        _ => match auth.identify(parts, None, fallback).await {
+            Ok(user) => Ok(Some(user)),
+            Err(Unidentified::Nobody(_)) => Ok(None),
+            Err(Unidentified::Refused(refusal)) => Err(refusal.problem),
+        },
+    };
+    found.map_err(|problem| {
         let is_elsewhere = matches!(problem, Problem::AuthUnavailable);
         if is_elsewhere { asks.to_owned() } else { problem.message() }
     })
@@ -276,6 +286,9 @@ fn track(
     let ignored = plugin_host::resolve(&ignored, view).unwrap_or_default();
     let scope = match &guard.scope {
         ScopeSource::Shared => "shared by all callers".to_owned(),
+        ScopeSource::Principal { .. } if view.principal.is_none() => {
+            "the credential itself, by `scope_fallback`".to_owned()
+        }
         ScopeSource::Principal { .. } => {
             let principal = view.principal.as_deref().unwrap_or_default();
             let source = epoch::describe_scope(&guard.scope);

@@ -5,10 +5,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::SystemTime;
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use ipnet::IpNet;
 use oncegate_core::Operation;
-use oncegate_http::internal::adopt;
+use oncegate_http::internal::{CertificateState, adopt, certificates};
+use oncegate_http::listener::Tls;
 use oncegate_http::upstream::UpstreamClient;
 use oncegate_plugin_host::DeriveError;
 use oncegate_policy::process::{ProblemSettings, Settings, StoreAddress};
@@ -33,7 +34,7 @@ use crate::records::overload::Overload;
 use crate::records::waiters::Waiters;
 use crate::rules::generation::Generation;
 use crate::rules::kept_guards::KeptGuards;
-use crate::telemetry::access_log::AccessLog;
+use crate::telemetry::access_log::{AccessLog, LoggedRequest};
 use crate::telemetry::audit::Audit;
 use crate::telemetry::decision::{Decision, DecisionLog};
 use crate::telemetry::metrics::Metrics;
@@ -90,6 +91,8 @@ pub(crate) struct Gateway {
     pub(crate) probes: ProbeTable,
     /// The files with passwords and tokens.
     pub(crate) credential_files: CredentialFiles,
+    /// The certificates of the client listener, if it uses TLS.
+    pub(crate) tls: ArcSwapOption<Tls>,
     /// The store's address, for operators.
     pub(crate) store_place: String,
     /// Why the records of earlier starts may be in another store.
@@ -172,6 +175,7 @@ impl Gateway {
             streams: LiveStreams::default(),
             probes: ProbeTable::default(),
             credential_files: CredentialFiles::default(),
+            tls: ArcSwapOption::empty(),
             store_place: address.place(),
             store_warning: None,
             overload: Overload::new(&settings.overload),
@@ -213,12 +217,17 @@ impl Gateway {
     }
 
     /// Writes a finished request to the access log and the decision log.
-    pub(crate) fn log_decision(&self, decision: Decision) {
+    pub(crate) fn log_decision(&self, decision: Decision, request: Option<&LoggedRequest>) {
         let number = self.decisions.number();
         if let Some(log) = &self.access_log {
-            log.write(&decision.line(number));
+            log.write(&decision.line(number), request);
         }
         self.decisions.remember(number, decision);
+    }
+
+    /// The certificates of the client listener. Empty without TLS.
+    pub(crate) fn certificates(&self) -> Arc<Vec<CertificateState>> {
+        self.tls.load().as_deref().map(certificates).unwrap_or_default()
     }
 
     /// Counts and logs the failure of a plugin.

@@ -28,6 +28,7 @@ use self::wait::reserve_or_wait;
 use super::answer::settle::STILL_RUNNING;
 use super::execution::repeats::{self, Finished};
 use super::execution::stage::{Buffered, Decided, Exit, Granted, Keyed};
+use super::keys::identity::CredentialRole;
 use super::keys::lookup::PlannedRecord;
 use super::request::context::Context;
 use super::request::reply::Reply;
@@ -230,6 +231,11 @@ pub(super) fn reply_for(request: &Buffered, verdict: ReserveVerdict) -> Reply {
 /// Refuses the request. If the store is unavailable, `on_store_error` can forward it unprotected.
 fn exit_for(keyed: Box<Keyed>, error: &ReserveError) -> Exit {
     let context = &keyed.buffered.context;
+    if let (ReserveError::Withheld, CredentialRole::Caller(refusal)) =
+        (error, &keyed.buffered.caller.credential)
+    {
+        return context.problem(&refusal.problem).relaying(refusal.response.as_deref()).into();
+    }
     // With a mark, the operation may have run on the other store of a move.
     let is_outage = matches!(error, ReserveError::Unreachable | ReserveError::NotReplicated)
         && context.gateway.store.mark.known().is_none();

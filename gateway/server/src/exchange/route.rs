@@ -1,6 +1,7 @@
 //! Step 1: find the request's route in the current policy generation.
 
 pub(super) mod head;
+mod lenient;
 #[cfg(test)]
 mod path_tests;
 mod untrusted_proxy;
@@ -47,7 +48,7 @@ pub(super) fn route(
 ) -> Routing {
     let (mut parts, body) = request.into_parts();
     headers::strip_gateway_only(&mut parts.headers);
-    let host = match head::check(&parts) {
+    let host = match lenient::repair(&mut parts).and_then(|()| head::check(&parts)) {
         Ok(authority) => authority.map(|authority| authority.host().to_ascii_lowercase()),
         Err(problem) => {
             return Routing::Refused(Reply::problem(&gateway, None, None, &problem));

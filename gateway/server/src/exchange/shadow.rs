@@ -38,15 +38,23 @@ use crate::base::problem::Problem;
 use crate::telemetry::metrics::TimedStep;
 
 /// Serves a request of a shadow route.
-pub(super) async fn serve(routed: Routed) -> Reply {
-    let Routed { context, mut parts, params, body } = routed;
-    if let Some(problem) = head::refusal_for_guarded(&parts) {
+pub(super) async fn serve(mut routed: Routed) -> Reply {
+    if let Some(problem) = head::refusal_for_guarded(&routed.parts) {
+        let Routed { context, parts, body, .. } = routed;
         let outcome = LateOutcome::from(&problem);
         return outcome.apply_to(pass::through(Unguarded { context, parts, body }).await);
     }
-    oncegate_http::headers::strip_hop_by_hop(&mut parts.headers, context.key_header());
+    oncegate_http::headers::strip_hop_by_hop(
+        &mut routed.parts.headers,
+        routed.context.key_header(),
+    );
+    let passes = match body::passes_unasked(&mut routed).await {
+        Err(why @ Problem::BodyIncomplete(_)) => return routed.context.plain_problem(&why),
+        found => found.unwrap_or_default(),
+    };
+    let Routed { context, parts, params, body } = routed;
     let telemetry = Arc::clone(&context.telemetry);
-    let caller = match authenticate::caller(&context, &parts).await {
+    let caller = match authenticate::caller(&context, &parts, passes).await {
         Ok(caller) => caller,
         Err(exit) => return pass_after_exit(exit, Unguarded { context, parts, body }).await,
     };

@@ -592,7 +592,7 @@ impl Fixture {
             access: Access::Owner,
             had_other_key: false,
             superseded: None,
-            is_by_earlier_tenant: false,
+            is_by_other_caller: false,
             scope: [0; 16],
             retention: Duration::from_secs(24 * 3600),
         };

@@ -8,6 +8,7 @@ mod api_keys;
 pub(crate) mod challenge;
 mod discovery;
 mod forward;
+pub(crate) mod identification;
 mod jwk;
 mod jwt;
 mod key_set;
@@ -17,15 +18,17 @@ mod tenant;
 mod userinfo;
 pub(crate) mod webhook;
 
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 
 use http::HeaderValue;
 use http::request::Parts;
 use oncegate_http::Peer;
 use oncegate_http::upstream::UpstreamClient;
 use oncegate_policy::definitions::{self, AuthMethod, CertificateName};
+use oncegate_policy::routes::ScopeSource;
 use serde_json::Value;
 
+use self::identification::Unidentified;
 use self::tenant::IgnoredClaim;
 pub(crate) use self::tenant::Tenant;
 use crate::base::problem::Problem;
@@ -41,6 +44,8 @@ pub(crate) struct Authenticator {
     rule: definitions::Authenticator,
     check: CallerCheck,
     ignored_claim: IgnoredClaim,
+    /// Logs the first credential that becomes its own caller.
+    first_nobody: Once,
 }
 
 enum CallerCheck {
@@ -61,7 +66,12 @@ impl Authenticator {
             }
             AuthMethod::Forward(forward) => CallerCheck::Forward(forward.clone()),
         };
-        Ok(Self { rule: rule.clone(), check, ignored_claim: IgnoredClaim::default() })
+        Ok(Self {
+            rule: rule.clone(),
+            check,
+            ignored_claim: IgnoredClaim::default(),
+            first_nobody: Once::new(),
+        })
     }
 
     /// Takes over the key set that the previous generation fetched, so that a reload does not depend on
@@ -119,18 +129,73 @@ impl Authenticator {
         client: Option<&UpstreamClient>,
     ) -> Result<Authenticated, Problem> {
         let (principal, document) = match &self.check {
-            CallerCheck::Jwt(tokens) => {
-                let (principal, claims) = tokens.verify(&parts.headers, client).await?;
-                if self.rule.tenant.is_none() {
-                    self.ignored_claim.observe(&self.rule.name, &claims);
-                }
-                (principal, claims)
-            }
+            CallerCheck::Jwt(tokens) => tokens.verify(&parts.headers, client).await?,
             CallerCheck::ApiKey(keys) => (keys.principal(&parts.headers)?, Value::Null),
             CallerCheck::ClientCertificate => (subject(parts)?, Value::Null),
-            CallerCheck::Forward(forward) => forward::ask(forward, parts, client).await?,
+            CallerCheck::Forward(rule) => {
+                forward::read(rule, &forward::call(rule, parts, client).await?)?
+            }
         };
-        Ok(Authenticated { principal, tenant: Tenant::read(self.rule.tenant_fields(), &document) })
+        Ok(self.user(principal, &document))
+    }
+
+    /// As [`Self::authenticate`], for a route whose `scope_fallback` has these entries.
+    pub(crate) async fn identify(
+        &self,
+        parts: &Parts,
+        client: Option<&UpstreamClient>,
+        fallback: &[ScopeSource],
+    ) -> Result<Authenticated, Unidentified> {
+        let nobody = |problem: Problem| Unidentified::Nobody(problem.into());
+        if self.is_anonymous(parts) {
+            let why = "The request has no credential.";
+            return Err(nobody(Problem::Unauthenticated { why, challenges: Vec::new() }));
+        }
+        let alone = |principal| (principal, Value::Null);
+        let found = match &self.check {
+            CallerCheck::Jwt(tokens) => tokens.identify(&parts.headers, client).await,
+            CallerCheck::ApiKey(keys) => keys.principal(&parts.headers).map(alone).map_err(nobody),
+            CallerCheck::ClientCertificate => subject(parts).map(alone).map_err(nobody),
+            CallerCheck::Forward(rule) => identification::ask(rule, parts, client, fallback).await,
+        };
+        match found {
+            Ok((principal, document)) => Ok(self.user(principal, &document)),
+            Err(Unidentified::Nobody(refusal))
+                if !identification::has_unlisted(&self.rule.proof, parts, fallback) =>
+            {
+                self.first_nobody.call_once(|| {
+                    tracing::info!(
+                        auth = self.rule.name,
+                        cause = refusal.problem.message(),
+                        "the authenticator finds no user in a credential, so the API decides about it; if it was a user's, correct the authenticator, or retries after a refresh run again"
+                    );
+                });
+                Err(Unidentified::Nobody(refusal))
+            }
+            Err(Unidentified::Nobody(refusal) | Unidentified::Refused(refusal)) => {
+                Err(Unidentified::Refused(refusal))
+            }
+        }
+    }
+
+    /// Whether a user's credential can become nobody's. A token that names the issuer never does.
+    pub(crate) fn can_forget_a_user(&self) -> bool {
+        match self.check {
+            CallerCheck::ApiKey(_) | CallerCheck::Forward(_) => true,
+            CallerCheck::Jwt(_) | CallerCheck::ClientCertificate => false,
+        }
+    }
+
+    /// Whether each check is a call to another service.
+    pub(crate) fn calls_a_service(&self) -> bool {
+        matches!(self.check, CallerCheck::Forward(_))
+    }
+
+    fn user(&self, principal: String, document: &Value) -> Authenticated {
+        if matches!(self.check, CallerCheck::Jwt(_)) && self.rule.tenant.is_none() {
+            self.ignored_claim.observe(&self.rule.name, document);
+        }
+        Authenticated { principal, tenant: Tenant::read(self.rule.tenant_fields(), document) }
     }
 }
 

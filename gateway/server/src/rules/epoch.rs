@@ -9,6 +9,7 @@ mod advice;
 pub mod carry_over;
 mod changes;
 mod definitions;
+mod fallback;
 pub(crate) mod other_store;
 pub(crate) mod policy_history;
 mod previous;

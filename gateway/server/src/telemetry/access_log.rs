@@ -4,19 +4,49 @@
 //! are dropped and counted.
 
 use std::io::{self, BufWriter, Write};
+use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::{iter, thread};
 
+use http::{Request, header};
+use ipnet::IpNet;
+use oncegate_http::Peer;
+use oncegate_http::internal::client_address;
 use oncegate_policy::process::AccessLogFormat;
 use prometheus_client::metrics::counter::Counter;
+use serde::Serialize;
 use tokio::sync::oneshot;
 
 use super::decision::DecisionLine;
+use crate::base::percent::percent_encoded;
 
 const QUEUE_MAX: usize = 8192;
 
+/// A longer host or path is cut, so that a full queue stays small.
+const HOST_BYTES_MAX: usize = 261;
+const PATH_BYTES_MAX: usize = 1024;
+
+/// Who has asked for what. Its texts have only visible ASCII.
+#[derive(Serialize)]
+pub(crate) struct LoggedRequest {
+    client: Option<IpAddr>,
+    host: Option<String>,
+    path: String,
+}
+
+#[derive(Serialize)]
+struct JsonLine<'a> {
+    #[serde(flatten)]
+    decision: &'a DecisionLine<'a>,
+    #[serde(flatten)]
+    request: &'a LoggedRequest,
+}
+
 pub(crate) struct AccessLog {
     format: AccessLogFormat,
+    /// `listener.access_log_request`
+    has_request: bool,
     queue: SyncSender<Message>,
     dropped: Counter,
 }
@@ -31,20 +61,52 @@ impl AccessLog {
     /// Starts the writer thread. `dropped` counts dropped lines.
     pub(crate) fn start(
         format: AccessLogFormat,
+        has_request: bool,
         to: impl Write + Send + 'static,
         dropped: Counter,
     ) -> io::Result<Self> {
         let (queue, lines) = sync_channel(QUEUE_MAX);
         let name = "oncegate-access-log".to_owned();
         thread::Builder::new().name(name).spawn(move || write_all(&lines, to))?;
-        Ok(Self { format, queue, dropped })
+        Ok(Self { format, has_request, queue, dropped })
     }
 
-    pub(crate) fn write(&self, line: &DecisionLine<'_>) {
-        let text = match self.format {
-            AccessLogFormat::Off => return,
-            AccessLogFormat::Text => line.to_string(),
-            AccessLogFormat::Json => serde_json::to_string(line).unwrap_or_default(),
+    /// What the log says about a request as it arrives, if the settings ask for that.
+    pub(crate) fn describe<B>(
+        &self,
+        request: &Request<B>,
+        trusted_proxies: &[IpNet],
+    ) -> Option<Box<LoggedRequest>> {
+        if !self.has_request {
+            return None;
+        }
+        let shown = |bytes: &[u8], limit: usize| percent_encoded(&bytes[..bytes.len().min(limit)]);
+        let (uri, headers) = (request.uri(), request.headers());
+        let host = uri.authority().map(|authority| authority.as_str().as_bytes());
+        let host = host.or_else(|| Some(headers.get(header::HOST)?.as_bytes()));
+        // What comes before an `@` may be a password.
+        let host = host.and_then(|host| host.rsplit(|byte| *byte == b'@').next());
+        let peer = request.extensions().get::<Arc<Peer>>();
+        Some(Box::new(LoggedRequest {
+            client: peer.map(|peer| client_address(headers, peer, trusted_proxies)),
+            host: host.map(|host| shown(host, HOST_BYTES_MAX)),
+            path: shown(uri.path().as_bytes(), PATH_BYTES_MAX),
+        }))
+    }
+
+    pub(crate) fn write(&self, line: &DecisionLine<'_>, request: Option<&LoggedRequest>) {
+        let text = match (self.format, request) {
+            (AccessLogFormat::Off, _) => return,
+            (AccessLogFormat::Text, None) => line.to_string(),
+            (AccessLogFormat::Text, Some(LoggedRequest { client, host, path })) => {
+                let client = client.map_or_else(|| "-".to_owned(), |client| client.to_string());
+                let host = host.as_deref().unwrap_or_default();
+                format!("{line} client={client} host={host:?} path={path:?}")
+            }
+            (AccessLogFormat::Json, None) => serde_json::to_string(line).unwrap_or_default(),
+            (AccessLogFormat::Json, Some(request)) => {
+                serde_json::to_string(&JsonLine { decision: line, request }).unwrap_or_default()
+            }
         };
         if self.queue.try_send(Message::Line(text)).is_err() {
             self.dropped.inc();

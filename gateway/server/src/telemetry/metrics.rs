@@ -4,6 +4,7 @@
 //! is bounded. A request looks up its [`OperationMetrics`] once. Counting then takes no lock and
 //! allocates nothing.
 
+pub(crate) mod certificates;
 mod endpoints;
 mod labelled;
 mod latency;
@@ -96,6 +97,7 @@ pub(crate) struct Gauges<'a> {
     pub(crate) unknown: UnknownGauges<'a>,
     /// The operations with receipts, and whether these are distrusted.
     pub(crate) receipts: Vec<(&'a str, bool)>,
+    pub(crate) certificates: Vec<certificates::CertificateGauges>,
 }
 
 macro_rules! metrics {
@@ -191,8 +193,9 @@ impl Metrics {
         let (endpoints, process) = (endpoints::registry(endpoints), process::registry());
         let unknown = unknown::registry(&gauges.unknown);
         let receipts = receipts::registry(&gauges.receipts);
+        let certificates = certificates::registry(&gauges.certificates);
         let mut registries =
-            [&self.registry, &endpoints, &unknown, &receipts, &process].into_iter();
+            [&self.registry, &endpoints, &unknown, &receipts, &certificates, &process].into_iter();
         let written = registries.try_for_each(|registry| encode_registry(&mut text, registry));
         match written.and_then(|()| encode_eof(&mut text)) {
             Ok(()) => text,
@@ -336,8 +339,13 @@ mod tests {
             connecting: Duration::ZERO,
         };
         let unknown = UnknownGauges { groups: vec![(["-"; 2], 1)], ..UnknownGauges::default() };
-        let rendered =
-            metrics.render(&[endpoint], &Gauges { unknown, receipts: vec![("-", false)] });
+        let certificates = vec![certificates::CertificateGauges {
+            file: "-".to_owned(),
+            validity: Some((std::time::UNIX_EPOCH, std::time::UNIX_EPOCH)),
+            has_failed: false,
+        }];
+        let gauges = Gauges { unknown, receipts: vec![("-", false)], certificates };
+        let rendered = metrics.render(&[endpoint], &gauges);
         let types = rendered.lines().filter_map(|line| line.strip_prefix("# TYPE "));
         let mut exported: Vec<String> = types
             .filter_map(|line| line.split_once(' '))

@@ -5,10 +5,10 @@ use memchr::{memchr, memchr3};
 
 use crate::listener::refusal::Refusal;
 
-/// RFC 3986 allows only printable ASCII, and a client never sends a fragment.
+/// A target has no control characters, and a client never sends a fragment.
 pub(super) fn check(target: &[u8]) -> Result<(), Refusal> {
-    if !target.iter().all(|b| b.is_ascii_graphic() && *b != b'#') {
-        return Err(Refusal::Malformed("A target is printable ASCII without `#`."));
+    if !target.iter().all(|b| !b.is_ascii_control() && !b" #".contains(b)) {
+        return Err(Refusal::Malformed("A target has no control characters and no `#`."));
     }
     // hyper accepts every path after `percent_encode`. The other forms are rare, so parse them.
     let is_valid = target[0] == b'/' || Uri::try_from(&percent_encode(target)[..]).is_ok();
@@ -20,14 +20,15 @@ pub(super) fn check(target: &[u8]) -> Result<(), Refusal> {
 
 /// Returns the head with its target encoded as browsers do it; `None` if nothing changes.
 ///
-/// Many clients send characters unescaped that RFC 3986 forbids, such as the quotes of JSON in a
-/// query, and other servers accept them.
+/// Many clients send characters unescaped that RFC 3986 forbids, such as the quotes of JSON or
+/// UTF-8 in a query, and other servers accept them.
 pub(in crate::listener) fn escape_target(head: &[u8]) -> Option<Vec<u8>> {
     // A head may begin with an empty line.
     let start = head.iter().position(|b| !b.is_ascii_whitespace())?;
     let end = start + memchr(b'\n', &head[start..])?;
     let line = &head[start..end];
-    if memchr3(b'"', b'<', b'>', line).is_none() && memchr(b'`', line).is_none() {
+    if memchr3(b'"', b'<', b'>', line).is_none() && memchr(b'`', line).is_none() && line.is_ascii()
+    {
         return None;
     }
     let target = start + memchr(b' ', line)? + 1;
@@ -48,6 +49,7 @@ fn percent_encode(target: &[u8]) -> Vec<u8> {
             b'<' => escaped.extend(b"%3C"),
             b'>' => escaped.extend(b"%3E"),
             b'`' if at < query => escaped.extend(b"%60"),
+            0x80.. => escaped.extend(format!("%{byte:02X}").bytes()),
             other => escaped.push(*other),
         }
     }
@@ -74,6 +76,7 @@ mod tests {
         check("/a?b=c&d[]=%22|{}^'`", None);
         check("/a?q={\"a\":<1>}", Some("/a?q={%22a%22:%3C1%3E}"));
         check("/\"a`<b>?`", Some("/%22a%60%3Cb%3E?`"));
+        check("/\u{e4}?q=caf\u{e9}", Some("/%C3%A4?q=caf%C3%A9"));
         check("http://a.example/?\"", Some("http://a.example/?%22"));
     }
 
@@ -87,7 +90,7 @@ mod tests {
                 assert!(Uri::try_from(&percent_encode(&target)[..]).is_ok(), "{shown}");
             }
         }
-        for target in ["./a", "a/b", "http://", "http://a b/", "/a#b", "/\u{e4}"] {
+        for target in ["./a", "a/b", "http://", "http://a b/", "/a#b", "/\x7f", "http://\u{e4}/"] {
             assert!(super::check(target.as_bytes()).is_err(), "{target}");
         }
     }

@@ -70,7 +70,7 @@ fn a_head_that_two_servers_could_read_differently_does_not_pass() {
         "GET / HTTP/1.2\r\n\r\n",
         "PRI * HTTP/2.0\r\n\r\n",
         "GET /#top HTTP/1.1\r\n\r\n",
-        "GET /\u{e4} HTTP/1.1\r\n\r\n",
+        "GET /\x7f HTTP/1.1\r\n\r\n",
         "\r\n\r\nGET / HTTP/1.1\r\n\r\n",
         " GET / HTTP/1.1\r\n\r\n",
         "GET / HTTP/1.1\r\n A: b\r\n\r\n",

@@ -26,6 +26,7 @@ use crate::routes::key_rule::ScopeSource;
 use crate::routes::probe::{
     Probe, ProbeAnswer, ProbeHeader, ProbeRule, ProbeRules, ProbeSource, ProbeValue,
 };
+use crate::routes::scope_fallback::ScopeFallback;
 use crate::routes::template::{Piece, Template};
 use crate::values::headers::{HeaderPattern, ReplayDrop};
 use crate::values::json::JsonPointer;
@@ -78,6 +79,13 @@ macro_rules! plain {
 
 plain!(bool, u16, u32, usize, [u8; 32], &str, String, Duration);
 plain!(HeaderName, HeaderValue, HeaderMap, serde_json::Value);
+
+/// One entry has the text that 0.5.0 stores.
+impl ProfileText for ScopeFallback {
+    fn profile_text(&self) -> String {
+        self.sources.iter().map(ProfileText::profile_text).collect::<Vec<_>>().join(", ")
+    }
+}
 
 structs! {
     "SettleTable": SettleTable {

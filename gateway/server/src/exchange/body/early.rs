@@ -22,7 +22,7 @@ use crate::base::pass_reason::PassReason;
 use crate::base::problem::Problem;
 use crate::exchange::authenticate::Caller;
 use crate::exchange::keys::identity::{
-    Compat, NoKey, PluginCall, PluginOutput, is_read, lacks_scope, run_plugins, scope_of,
+    Compat, NoKey, PluginCall, PluginOutput, is_read, lacks_scope, run_plugins, scope_or_fallback,
 };
 use crate::exchange::keys::lookup::view_under;
 use crate::exchange::request::context::Context;
@@ -90,10 +90,11 @@ impl Unfinished<'_> {
         if self.context.guard().forwards_without_scope() {
             return Ok(());
         }
-        let source = self.context.guard().scope_for(self.context.rule().scope, &self.parts.headers);
+        let guard = self.context.guard();
         // Check as 0.1.0 did. A credential that is refused today may have a record of 0.1.0, and
         // finding that needs the body.
-        let scope = scope_of(source, &output.view, Compat::WITH_WHOLE_CREDENTIALS);
+        let scope =
+            scope_or_fallback(guard, &guard.scope, &output.view, Compat::WITH_WHOLE_CREDENTIALS);
         scope.map(drop).map_err(Problem::ScopeMissing)
     }
 

@@ -1,7 +1,8 @@
-//! Decides about a request whose credential was not accepted, on a route with `missing_scope = "forward"`.
+//! Finds out whether a request has a key without knowing its caller, on a route with `missing_scope = "forward"`.
 //!
-//! Without a key it passes, because a refresh often carries the expired token. With a key, or in any doubt, it
-//! is refused: the API may still accept the token, and would run the retry again.
+//! Without a key it passes, so no service need be asked about it. It also passes with a credential that was not
+//! accepted, because a refresh often carries the expired token. With a key, or in any doubt, such a credential is
+//! refused: the API may still accept the token, and would run the retry again.
 
 use bytes::Bytes;
 use http::header::CONTENT_ENCODING;
@@ -11,7 +12,8 @@ use super::early::{Unfinished, Verdict};
 use super::reader::{BodyReader, Stop};
 use crate::base::pass_reason::PassReason;
 use crate::base::problem::Problem;
-use crate::exchange::authenticate::{Caller, count_refusal};
+use crate::exchange::authenticate::{Caller, count_refusal, plugins_read_principal};
+use crate::exchange::execution::stage::Routed;
 use crate::exchange::keys::identity::CallerDetails;
 use crate::rules::auth::{Authenticated, Tenant};
 
@@ -24,6 +26,40 @@ pub(super) async fn stop(
     refusal: &Problem,
     reader: &mut BodyReader,
 ) -> Stop {
+    if let Ok(Some(why)) = reason_to_pass(request, reader).await {
+        return Stop::Unprotected(why);
+    }
+    count_refusal(request.context, refusal);
+    Stop::Refused(refusal.clone())
+}
+
+/// Why the request passes whoever sends it, if its authenticator would call a service. That service often has a
+/// rate limit. What is read of the body is put back.
+pub(crate) async fn passes_unasked(routed: &mut Routed) -> Result<Option<PassReason>, Problem> {
+    let Routed { context, parts, params, body } = routed;
+    let guard = context.guard();
+    let auth = guard.scope.auth().and_then(|name| context.generation.auth(name));
+    if !auth.is_some_and(|auth| auth.calls_a_service() && !auth.is_anonymous(parts))
+        || !guard.forwards_without_scope()
+        || plugins_read_principal(context)
+    {
+        return Ok(None);
+    }
+    let mut reader = BodyReader::new(context, parts, std::mem::take(body));
+    let request = Unfinished { context, parts, params, caller: &Caller::default() };
+    let found = Box::pin(reason_to_pass(&request, &mut reader)).await;
+    *body = reader.into_body();
+    match found {
+        // The next reader reports these, or streams the request.
+        Err(Problem::BodyTooLarge(_) | Problem::Overloaded) => Ok(None),
+        found => found,
+    }
+}
+
+async fn reason_to_pass(
+    request: &Unfinished<'_>,
+    reader: &mut BodyReader,
+) -> Result<Option<PassReason>, Problem> {
     // A plugin that makes its key from the caller would find none without one.
     let somebody =
         Authenticated { principal: "unauthenticated".to_owned(), tenant: Tenant::default() };
@@ -32,33 +68,25 @@ pub(super) async fn stop(
     let details = CallerDetails { former, ..CallerDetails::default() };
     let caller = Caller { principal: Some(somebody.principal), details, refusal: None };
     let request = Unfinished { caller: &caller, ..*request };
-    if let Some(why) = reason_to_pass(&request, reader).await {
-        return Stop::Unprotected(why);
-    }
-    count_refusal(request.context, refusal);
-    Stop::Refused(refusal.clone())
-}
-
-async fn reason_to_pass(request: &Unfinished<'_>, reader: &mut BodyReader) -> Option<PassReason> {
     match request.ask(None).await {
-        Verdict::Unprotected(why) => return Some(why),
+        Verdict::Unprotected(why) => return Ok(Some(why)),
         Verdict::Undecided if !request.parts.headers.contains_key(CONTENT_ENCODING) => {}
-        Verdict::Undecided | Verdict::Key(_) | Verdict::Refused(_) => return None,
+        Verdict::Undecided | Verdict::Key(_) | Verdict::Refused(_) => return Ok(None),
     }
     match request.context.protocol().envelope() {
-        Some(envelope) => match call::read(request, envelope, reader).await {
+        Some(envelope) => match call::read(&request, envelope, reader).await {
             Ok(()) => {}
-            Err(Stop::Unprotected(why)) => return Some(why),
-            Err(Stop::Refused(_)) => return None,
+            Err(Stop::Unprotected(why)) => return Ok(Some(why)),
+            Err(Stop::Refused(problem)) => return Err(problem),
         },
-        None => while reader.bytes().len() <= BODY_BYTES_MAX && !reader.advance().await.ok()? {},
+        None => while reader.bytes().len() <= BODY_BYTES_MAX && !reader.advance().await? {},
     }
     if reader.bytes().len() > BODY_BYTES_MAX {
-        return None;
+        return Ok(None);
     }
     let body = Bytes::copy_from_slice(reader.bytes());
-    match request.ask(Some(body)).await {
+    Ok(match request.ask(Some(body)).await {
         Verdict::Unprotected(why) => Some(why),
         Verdict::Undecided | Verdict::Key(_) | Verdict::Refused(_) => None,
-    }
+    })
 }

@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use super::stage::Keyed;
 use crate::base::pass_reason::PassReason;
 use crate::base::{clock, owner};
-use crate::exchange::keys::identity::{Compat, scope_of};
+use crate::exchange::keys::identity::{Compat, scope_or_fallback};
 use crate::exchange::keys::lookup::conflict::Action;
 use crate::exchange::request::context::Context;
 use crate::records::metadata::Update;
@@ -176,8 +176,8 @@ pub(crate) fn counts_unprotected(context: &Context, why: PassReason) -> bool {
 
 /// The caller of `view` sends a write that has no record.
 pub(crate) async fn note_unprotected(context: &Context, view: &plugin_host::Request) {
-    let source = context.guard().scope_for(context.rule().scope, &view.headers);
-    if let Ok(scope) = scope_of(source, view, Compat::Current) {
+    let guard = context.guard();
+    if let Ok(scope) = scope_or_fallback(guard, &guard.scope, view, Compat::Current) {
         change(context, &scope_digest(&scope.framed, &Default::default()), |list| {
             list.follow(&list.clone())
         })

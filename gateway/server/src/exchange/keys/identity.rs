@@ -16,7 +16,7 @@ mod submission;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use self::caller::CallerDetails;
+pub(crate) use self::caller::{CallerDetails, CredentialRole};
 pub(crate) use self::compat::Compat;
 pub(crate) use self::credential::ScopeBasis;
 pub(crate) use self::derivation::{
@@ -27,4 +27,4 @@ pub(crate) use self::plugins::{
     NoKey, PluginCall, fails_every_time, is_transient, run_plugins, run_plugins_and_record,
 };
 pub(crate) use self::reads::is_read;
-pub(crate) use self::scope::{lacks_scope, scope_of};
+pub(crate) use self::scope::{lacks_scope, scope_or_fallback};

@@ -1,6 +1,6 @@
 //! Lists the records that a request may have. The plan is made once, and `reserve` runs it.
 //!
-//! The first attempt may have been recorded by an earlier rule. Six things can differ, in any
+//! The first attempt may have been recorded by an earlier rule. Seven things can differ, in any
 //! combination:
 //!
 //! | what differs | when | listed in |
@@ -8,6 +8,7 @@
 //! | the route's key rule | during each `overlap` | [`outputs`] |
 //! | the plugins' output | a plugin names an earlier one, has got an [`optional_scope`], or a release had another | [`outputs`], [`earlier_releases`] |
 //! | the caller's tenant | the authenticator had fewer entries in `tenant` | [`tenants`] |
+//! | whether the caller was identified | an authenticator has `scope_fallback` | [`credentials`] |
 //! | the secret | `secrets.fingerprint_former` is set | [`candidates`] |
 //! | the release that read the request | always | [`releases`] |
 //! | a trailing slash in the path | one route matches both paths | here |
@@ -24,6 +25,7 @@
 mod by_key;
 mod candidates;
 pub(crate) mod conflict;
+mod credentials;
 mod earlier_releases;
 mod optional_scope;
 mod outputs;
@@ -50,7 +52,7 @@ pub(crate) use self::outputs::{Input, view_under};
 #[cfg(test)]
 pub(crate) use self::plan::Access;
 pub(crate) use self::plan::{Plan, PlannedRecord, Receipt};
-use super::identity::{NoKey, is_transient, run_plugins_and_record};
+use super::identity::{CredentialRole, NoKey, is_transient, run_plugins_and_record};
 use crate::base::blocking_pool::may_be_large;
 use crate::base::pass_reason::PassReason;
 use crate::base::problem::Problem;
@@ -79,6 +81,7 @@ pub(crate) async fn plan(input: Input<'_>) -> Result<Plan, NoKey> {
         Identities::Several(candidates) => Box::pin(look_first(context, *candidates)).await?,
     };
     plan.may_be_held_by_tenant = tenants::may_be_held(context, &input.caller.tenant);
+    plan.may_be_held_by_user = matches!(input.caller.credential, CredentialRole::Caller(_));
     Ok(plan)
 }
 

@@ -11,6 +11,7 @@ use super::reply::{LateOutcome, Reply};
 use super::telemetry::Telemetry;
 use crate::base::outcome::Outcome;
 use crate::exchange::gateway::Gateway;
+use crate::telemetry::access_log::LoggedRequest;
 use crate::telemetry::decision::Decision;
 use crate::telemetry::metrics::NO_OPERATION;
 use crate::telemetry::protection_watch::miss_of;
@@ -20,6 +21,8 @@ use crate::telemetry::traces::Trace;
 pub(crate) struct CompletionGuard {
     pub(crate) gateway: Arc<Gateway>,
     method: Method,
+    /// Only for the access log, and only with `listener.access_log_request`.
+    logged: Option<Box<LoggedRequest>>,
     pub(crate) telemetry: Arc<Telemetry>,
 }
 
@@ -46,8 +49,11 @@ impl Completion {
 impl CompletionGuard {
     pub(crate) fn new(gateway: Arc<Gateway>, request: &Request<Body>) -> Self {
         let trace = gateway.traces.as_ref().map(|traces| traces.begin(request));
+        let log = gateway.access_log.as_ref();
+        let logged = log.and_then(|log| log.describe(request, &gateway.trusted_proxies));
         Self {
             gateway,
+            logged,
             method: request.method().clone(),
             telemetry: Arc::new(Telemetry::new(trace)),
         }
@@ -110,7 +116,7 @@ impl CompletionGuard {
         if let Some(trace) = &telemetry.trace {
             trace.end(&decision);
         }
-        gateway.log_decision(decision);
+        gateway.log_decision(decision, self.logged.as_deref());
     }
 }
 

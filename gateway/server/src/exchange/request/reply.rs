@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use axum::body::Body;
+use bytes::Bytes;
 use http::{HeaderValue, Response};
 use oncegate_http::internal::BackOff;
 use oncegate_plugin_host::Replay;
@@ -116,6 +117,18 @@ impl Reply {
             self.response.headers_mut().remove(http::header::CONTENT_LENGTH);
         }
         self
+    }
+
+    /// Replaces the response of a refusal by the application's own, if there is one.
+    pub(crate) fn relaying(mut self, own: Option<&Response<Bytes>>) -> Self {
+        let Some(own) = own else { return self };
+        let mut response = own.clone().map(Body::from);
+        for name in [headers::STATUS, headers::RETRY] {
+            if let Some(value) = self.response.headers_mut().remove(&name) {
+                response.headers_mut().insert(name, value);
+            }
+        }
+        Self { draft: None, response: Box::new(response), ..self }
     }
 
     /// The reply for a problem, in the form of the route.

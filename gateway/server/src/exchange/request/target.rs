@@ -44,8 +44,8 @@ pub(crate) fn filed_path(parts: &Parts) -> &str {
 
 /// Refuses a derived key for an ambiguous path. Another spelling would get another key, and run again.
 pub(crate) fn check_derived_key(parts: &Parts) -> Result<(), Problem> {
-    let rule = "this route derives keys, so a path with `%2F`, `//`, `;`, `\\` or double encoding \
-                needs `ambiguous_paths = \"allow\"` in its policy";
+    let rule = "this route derives keys, so a path with `%2F`, `//`, `;`, `\\`, a control character or \
+                double encoding needs `ambiguous_paths = \"allow\"` in its policy";
     parts.extensions.get::<AmbiguousPath>().map_or(Ok(()), |_| Err(refusal(rule)))
 }
 

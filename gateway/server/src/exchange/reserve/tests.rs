@@ -35,7 +35,7 @@ fn planned(identity: Identity) -> PlannedRecord {
         access: Access::Owner,
         had_other_key: false,
         superseded: None,
-        is_by_earlier_tenant: false,
+        is_by_other_caller: false,
         scope: [0; 16],
         retention: RETENTION,
     }

@@ -6,18 +6,6 @@ use http::{HeaderMap, HeaderValue, Method, Version, header};
 
 use crate::base::problem::Problem;
 
-/// Headers that matter to the gateway or to the framing. CGI and WSGI servers read `_` as `-`, so
-/// with `_` such a header would reach the upstream unchecked.
-const SPELLED_WITH_A_DASH: [&str; 7] = [
-    "content-length",
-    "idempotency-fence",
-    "idempotency-key",
-    "transfer-encoding",
-    "x-forwarded-for",
-    "x-forwarded-host",
-    "x-forwarded-proto",
-];
-
 /// Checks the method, the target, the authority and ambiguous headers. The listener has already
 /// checked the framing. Returns the authority, which an HTTP/1.0 request may lack.
 pub(crate) fn check(parts: &http::request::Parts) -> Result<Option<Authority>, Problem> {
@@ -32,11 +20,7 @@ pub(crate) fn check(parts: &http::request::Parts) -> Result<Option<Authority>, P
     {
         return refuse("Only http and https are served.");
     }
-    if parts.uri.path_and_query().is_some_and(|target| !target.as_str().is_ascii()) {
-        return refuse("A target is ASCII; other characters are percent-encoded.");
-    }
     let authority = check_authority(parts)?;
-    check_spelling(&parts.headers)?;
     if let Some(name) = oncegate_http::headers::named_by_connection(&parts.headers)
         .find(oncegate_http::headers::is_protected)
     {
@@ -48,17 +32,6 @@ pub(crate) fn check(parts: &http::request::Parts) -> Result<Option<Authority>, P
         true => Ok(authority),
         false => Err(Problem::ExpectationFailed),
     }
-}
-
-fn check_spelling(headers: &HeaderMap) -> Result<(), Problem> {
-    for name in headers.keys().filter(|name| name.as_str().contains('_')) {
-        let meant = name.as_str().replace('_', "-");
-        if SPELLED_WITH_A_DASH.contains(&meant.as_str()) || headers.contains_key(&meant) {
-            let rule = format!("Some servers read `{name}` as `{meant}`; leave it out.");
-            return Err(Problem::BadRequest(rule));
-        }
-    }
-    Ok(())
 }
 
 /// There must be exactly one authority. It is matched, fingerprinted and forwarded.
@@ -163,10 +136,7 @@ mod tests {
             ("POST", "/", vec![host, ("connection", "close, Idempotency-Key")]),
             ("POST", "http://b.example/", vec![host]),
             ("POST", "ftp://a.example:80/", vec![host]),
-            ("POST", "/\u{e4}", vec![host]),
             ("POST", "/", vec![host, ("expect", "y 100-continue")]),
-            ("POST", "/", vec![host, ("idempotency_key", "k")]),
-            ("POST", "/", vec![host, ("x-account", "1"), ("x_account", "2")]),
         ] {
             assert!(refused(method, target, &lines), "{method} {target} {lines:?}");
         }

@@ -1,4 +1,4 @@
-//! Finds an issuer's key set in its discovery document (OpenID Connect Discovery 1.0).
+//! Finds an issuer's key set in its metadata (OpenID Connect Discovery 1.0, or RFC 8414).
 //!
 //! The document comes from outside. So it may lead to another host, as that of Firebase does, but not to plain
 //! HTTP, and not to a private address that the policy has not allowed.
@@ -51,5 +51,24 @@ impl Discovery {
             Upstream { endpoints: vec![endpoint], host: None, ..Upstream::clone(source) };
         other.tls.server_name = None;
         Ok((Arc::new(other), path))
+    }
+}
+
+/// The other places for metadata, if `path` is the place of OpenID discovery.
+///
+/// RFC 8414 puts the well-known part before the issuer's path (3.1), also for OpenID (5). Some servers append it.
+pub(super) fn other_paths(path: &str) -> Vec<String> {
+    const OPENID: &str = "/.well-known/openid-configuration";
+    const OAUTH: &str = "/.well-known/oauth-authorization-server";
+    match path.strip_suffix(OPENID) {
+        None => Vec::new(),
+        Some("") => vec![OAUTH.to_owned()],
+        Some(issuer) => {
+            vec![
+                format!("{OAUTH}{issuer}"),
+                format!("{OPENID}{issuer}"),
+                format!("{issuer}{OAUTH}"),
+            ]
+        }
     }
 }

@@ -2,8 +2,9 @@
 //! 401, 403, or 2xx with the principal in a header or in its JSON. Nothing is cached, so a revocation
 //! takes effect at once.
 
+use bytes::Bytes;
 use http::request::Parts;
-use http::{HeaderName, HeaderValue, StatusCode, header};
+use http::{HeaderName, HeaderValue, Response, StatusCode, header};
 use oncegate_http::headers::host_of;
 use oncegate_http::upstream::UpstreamClient;
 use oncegate_policy::definitions::{ForwardAuth, PrincipalSource};
@@ -13,27 +14,31 @@ use super::request::{fetch, only_value};
 use super::userinfo;
 use crate::base::problem::Problem;
 
-/// Returns the principal, and the JSON in which it was found. That is `null` for a principal in a header.
-pub(super) async fn ask(
+/// Sends the request's credentials to the service.
+pub(super) async fn call(
     rule: &ForwardAuth,
     parts: &Parts,
     client: Option<&UpstreamClient>,
-) -> Result<(String, Value), Problem> {
+) -> Result<Response<Bytes>, Problem> {
     let client = client.ok_or(Problem::AuthUnavailable)?;
     let mut sent = headers(rule, parts, &target(rule, parts)?);
     if matches!(rule.principal, PrincipalSource::Json(_)) {
         userinfo::add_headers(&mut sent, parts);
     }
     let answer = fetch(client, &rule.upstream, &rule.path, sent, rule.timeout).await;
-    let unavailable = |cause: &str| {
-        tracing::error!(upstream = %rule.upstream.name, cause, "authentication failed: the identity service did not answer");
-        Problem::AuthUnavailable
-    };
-    let answer = answer.map_err(|cause| unavailable(&cause))?;
+    answer.map_err(|cause| unavailable(rule, &cause))
+}
+
+/// Returns the principal, and the JSON in which it was found. That is `null` for a principal in a header.
+pub(super) fn read(
+    rule: &ForwardAuth,
+    answer: &Response<Bytes>,
+) -> Result<(String, Value), Problem> {
+    let unavailable = |cause: &str| unavailable(rule, cause);
     if let PrincipalSource::Json(field) = &rule.principal
         && userinfo::describes_user(answer.status())
     {
-        let user = userinfo::user(&answer, field).map_err(|cause| unavailable(&cause))?;
+        let user = userinfo::user(answer, field).map_err(|cause| unavailable(&cause))?;
         return user.ok_or(Problem::Unauthenticated {
             why: "Nobody is signed in.",
             challenges: Vec::new(),
@@ -61,6 +66,11 @@ pub(super) async fn ask(
         StatusCode::FORBIDDEN => Err(Problem::Forbidden),
         status => Err(unavailable(&format!("answered {status}"))),
     }
+}
+
+fn unavailable(rule: &ForwardAuth, cause: &str) -> Problem {
+    tracing::error!(upstream = %rule.upstream.name, cause, "authentication failed: the identity service did not answer");
+    Problem::AuthUnavailable
 }
 
 /// The service may have rules for paths, which another spelling must not get past. So it gets the

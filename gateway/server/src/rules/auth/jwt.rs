@@ -1,13 +1,19 @@
 //! Verifies JWT bearer tokens (RFC 6750). As RFC 8725 requires, the policy sets algorithms, issuer and
 //! audience; the token never does.
 
+use std::collections::BTreeMap;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use http::{HeaderMap, HeaderValue, header};
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::{Algorithm, Validation, decode, decode_header};
 use oncegate_http::upstream::UpstreamClient;
 use oncegate_policy::definitions::{Jwt, JwtAlgorithm};
 use serde_json::{Map, Value};
+use sha2::{Digest, Sha256};
 
+use super::identification::Unidentified;
 use super::key_set::KeySet;
 use super::request::only_value;
 use super::signature;
@@ -18,6 +24,19 @@ const LEEWAY_SECONDS: u64 = 30;
 
 /// RFC 7519, 4.1.3.
 const AUDIENCE: &str = "aud";
+
+/// Begins the principal of a token that has no user. **It is part of identities.**
+const MACHINE_PREFIX: &str = "machine-token:";
+
+/// The claims that differ between two tokens of one machine. **The list is part of identities.**
+const CHANGING_CLAIMS: [&str; 4] = ["exp", "iat", "jti", "nbf"];
+
+/// Why a token is not valid.
+struct Invalid {
+    problem: Problem,
+    /// Whether the issuer has signed it, or its keys are not available.
+    may_be_signed: bool,
+}
 
 pub(super) struct Tokens {
     rule: Jwt,
@@ -42,32 +61,77 @@ impl Tokens {
         headers: &HeaderMap,
         client: Option<&UpstreamClient>,
     ) -> Result<(String, Value), Problem> {
-        let token = bearer(headers)?;
-        let head = decode_header(token).map_err(|_| refused("It is not a signed JWT."))?;
+        let claims =
+            self.claims(bearer(headers)?, client).await.map_err(|invalid| invalid.problem)?;
+        let principal = self.principal(&claims).ok_or_else(|| refused(NO_PRINCIPAL))?;
+        Ok((principal, Value::Object(claims)))
+    }
+
+    /// As [`Self::verify`], for a route with `scope_fallback`. The token may follow any scheme, or none.
+    pub(super) async fn identify(
+        &self,
+        headers: &HeaderMap,
+        client: Option<&UpstreamClient>,
+    ) -> Result<(String, Value), Unidentified> {
+        let Some(line) = only_value(headers, header::AUTHORIZATION) else {
+            return Err(Unidentified::Refused(refused("The request has several tokens.").into()));
+        };
+        let token = line.to_str().unwrap_or_default().split_whitespace().last().unwrap_or_default();
+        let claims = self.claims(token, client).await.map_err(|invalid| {
+            // The unverified claim can only cause a refusal.
+            match invalid.may_be_signed || names_issuer(token, &self.rule.issuer) {
+                true => Unidentified::Refused(invalid.problem.into()),
+                false => Unidentified::Nobody(invalid.problem.into()),
+            }
+        })?;
+        let principal = match self.principal(&claims) {
+            Some(user) => Some(user).filter(|user| !user.starts_with(MACHINE_PREFIX)),
+            None => machine(&claims),
+        };
+        let principal =
+            principal.ok_or_else(|| Unidentified::Nobody(refused(NO_PRINCIPAL).into()))?;
+        Ok((principal, Value::Object(claims)))
+    }
+
+    /// The claims of a valid token.
+    async fn claims(
+        &self,
+        token: &str,
+        client: Option<&UpstreamClient>,
+    ) -> Result<Map<String, Value>, Invalid> {
+        let unsigned = |why| Invalid { problem: refused(why), may_be_signed: false };
+        let signed = |problem| Invalid { problem, may_be_signed: true };
+        let head = decode_header(token).map_err(|_| unsigned(why_unreadable(token)))?;
         if !self.rule.algorithms.iter().any(|allowed| algorithm(*allowed) == head.alg) {
-            return Err(refused("It is signed with an algorithm that is not accepted here."));
+            return Err(unsigned("It is signed with an algorithm that is not accepted here."));
         }
-        let keys = self.keys.find(head.kid.as_deref(), head.alg, client).await?;
+        let keys = self.keys.find(head.kid.as_deref(), head.alg, client).await.map_err(signed)?;
         let validation = self.validation(head.alg);
-        let mut claims = Err("The key that signed it is not known.");
+        let mut failure = "The key that signed it is not known.";
         for key in &keys {
-            let decoded = decode::<Map<String, Value>>(token, key, &validation);
-            let is_other_key = matches!(&decoded, Err(error) if matches!(error.kind(), ErrorKind::InvalidSignature));
-            claims = decoded.map(|token| token.claims).map_err(|error| reason(error.kind()));
-            if !is_other_key {
-                break;
+            match decode::<Map<String, Value>>(token, key, &validation) {
+                Ok(token)
+                    if self.rule.audience_claim == AUDIENCE
+                        || self.is_for_audience(&token.claims) =>
+                {
+                    return Ok(token.claims);
+                }
+                Ok(_) => return Err(signed(refused(OTHER_AUDIENCE))),
+                Err(error) if matches!(error.kind(), ErrorKind::InvalidSignature) => {
+                    failure = reason(error.kind());
+                }
+                Err(error) => return Err(signed(refused(reason(error.kind())))),
             }
         }
-        let claims = claims.map_err(refused)?;
-        if self.rule.audience_claim != AUDIENCE && !self.is_for_audience(&claims) {
-            return Err(refused(OTHER_AUDIENCE));
+        Err(unsigned(failure))
+    }
+
+    fn principal(&self, claims: &Map<String, Value>) -> Option<String> {
+        match claims.get(&self.rule.claim) {
+            Some(Value::String(text)) if !text.is_empty() => Some(text.clone()),
+            Some(Value::Number(number)) if number.is_u64() => Some(number.to_string()),
+            Some(_) | None => None,
         }
-        let principal = match claims.get(&self.rule.claim) {
-            Some(Value::String(text)) if !text.is_empty() => text.clone(),
-            Some(Value::Number(number)) if number.is_u64() => number.to_string(),
-            Some(_) | None => return Err(refused("It does not say who is asking.")),
-        };
-        Ok((principal, Value::Object(claims)))
     }
 
     fn validation(&self, algorithm: Algorithm) -> Validation {
@@ -100,6 +164,48 @@ impl Tokens {
 }
 
 const OTHER_AUDIENCE: &str = "The token is for another audience.";
+const NO_PRINCIPAL: &str = "It does not say who is asking.";
+
+/// The principal of a verified token of the client credentials grant, which has a client and no subject.
+///
+/// It is a digest of all lasting claims. `client_id` alone would not do: some providers name the user in a
+/// claim of their own, and all users of an app would then be one caller.
+fn machine(claims: &Map<String, Value>) -> Option<String> {
+    if claims.contains_key("sub") || !claims.contains_key("client_id") {
+        return None;
+    }
+    let lasting: BTreeMap<&String, &Value> =
+        claims.iter().filter(|(name, _)| !CHANGING_CLAIMS.contains(&name.as_str())).collect();
+    let digest = Sha256::digest(serde_json::to_vec(&lasting).ok()?);
+    Some(format!("{MACHINE_PREFIX}{}", oncegate_core::hex(&digest)))
+}
+
+/// The header (0) or the claims (1) of a token, without any check.
+fn unverified(token: &str, part: usize) -> Option<Value> {
+    serde_json::from_slice(&BASE64_URL_SAFE_NO_PAD.decode(token.split('.').nth(part)?).ok()?).ok()
+}
+
+fn names_issuer(token: &str, issuer: &str) -> bool {
+    unverified(token, 1).is_some_and(|claims| match &claims["iss"] {
+        Value::Array(all) => all.iter().any(|one| one == issuer),
+        one @ (Value::Null
+        | Value::Bool(_)
+        | Value::Number(_)
+        | Value::String(_)
+        | Value::Object(_)) => one == issuer,
+    })
+}
+
+fn why_unreadable(token: &str) -> &'static str {
+    let is_unknown = |name: &str| name != "none" && name.parse::<Algorithm>().is_err();
+    match unverified(token, 0).is_some_and(|head| head["alg"].as_str().is_some_and(is_unknown)) {
+        true => {
+            "It is signed with an algorithm that the gateway cannot verify, such as ES512. Let the \
+             provider use one of `algorithms`, or use `oncegate init --userinfo`."
+        }
+        false => "It is not a signed JWT.",
+    }
+}
 
 fn bearer(headers: &HeaderMap) -> Result<&str, Problem> {
     let missing =

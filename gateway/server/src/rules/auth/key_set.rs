@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use http::{HeaderValue, Response, StatusCode, header};
 use jsonwebtoken::{Algorithm, DecodingKey};
 use oncegate_config::bounded::DOCUMENT_BYTES_MAX;
 use oncegate_http::upstream::UpstreamClient;
@@ -13,7 +14,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::discovery::Discovery;
+use super::discovery::{self, Discovery};
 use super::jwk::PublicKey;
 use super::request::fetch;
 use crate::base::problem::Problem;
@@ -24,8 +25,13 @@ const REFRESH: Duration = Duration::from_secs(300);
 const STALE: Duration = Duration::from_secs(3_600);
 /// The minimum time between fetches, so that invented key ids cannot flood the issuer.
 const FETCH_INTERVAL_MIN: Duration = Duration::from_secs(10);
-const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
+/// For the metadata and the key set together.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 const KEYS_TRIED_MAX: usize = 8;
+
+const ACCEPTED_TYPES: &str = "application/json, application/jwk-set+json, */*;q=0.1";
+const PATH_ADVICE: &str =
+    "Set `keys.path` of the authenticator to the path of the provider's metadata or key set";
 
 pub(super) struct Keys(Vec<PublicKey>);
 
@@ -132,7 +138,14 @@ impl RemoteKeys {
         if let Some(keys) = fresh() {
             return Ok(keys);
         }
-        let _guard = self.fetch_lock.lock().await;
+        let _guard = match self.fetch_lock.try_lock() {
+            Ok(guard) => guard,
+            // While another request waits for a slow issuer, the known keys are good enough.
+            Err(_) => match within(STALE).map(|keys| keys.find(id, algorithm)) {
+                Some(keys) if !keys.is_empty() => return Ok(keys),
+                Some(_) | None => self.fetch_lock.lock().await,
+            },
+        };
         // The previous holder of the lock may have fetched the key.
         if let Some(keys) = fresh() {
             return Ok(keys);
@@ -167,15 +180,47 @@ impl RemoteKeys {
     }
 
     async fn download(&self, client: &UpstreamClient) -> Result<Keys, String> {
-        let document = get(client, &self.upstream, &self.path).await?;
+        let deadline = Instant::now() + FETCH_TIMEOUT;
+        let document = self.first_document(client, deadline).await?;
         let keys = Keys::parse(&document);
         let (Err(_), Ok(discovery)) = (&keys, serde_json::from_slice::<Discovery>(&document))
         else {
-            return keys;
+            return keys.map_err(|cause| format!("{cause}. {PATH_ADVICE}"));
         };
         let (upstream, path) = discovery.key_set(&self.issuer, &self.upstream)?;
-        let keys = get(client, &upstream, path).await.and_then(|set| Keys::parse(&set));
+        let keys = get(client, &upstream, path, deadline).await.and_then(|answer| {
+            match answer.status().is_success() {
+                true => Keys::parse(answer.body()),
+                false => Err(format!("answered {}", answer.status())),
+            }
+        });
         keys.map_err(|cause| format!("its `jwks_uri`: {cause}"))
+    }
+
+    /// The document at `keys.path`, or else at another place where an issuer may have its metadata.
+    async fn first_document(
+        &self,
+        client: &UpstreamClient,
+        deadline: Instant,
+    ) -> Result<Bytes, String> {
+        let answer = get(client, &self.upstream, &self.path, deadline).await?;
+        let status = answer.status();
+        // A site may answer with its home page, or with a redirect to it, where it has no document.
+        if status.is_success() && !answer.body().trim_ascii_start().starts_with(b"<") {
+            return Ok(answer.into_body());
+        }
+        if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS {
+            return Err(format!("answered {status}"));
+        }
+        for path in discovery::other_paths(&self.path) {
+            let other = get(client, &self.upstream, &path, deadline).await?;
+            if other.status().is_success()
+                && serde_json::from_slice::<Discovery>(other.body()).is_ok()
+            {
+                return Ok(other.into_body());
+            }
+        }
+        Err(format!("answered {status}, without keys or metadata. {PATH_ADVICE}"))
     }
 
     fn last(&self) -> CachedKeys {
@@ -187,10 +232,9 @@ async fn get(
     client: &UpstreamClient,
     upstream: &Arc<Upstream>,
     path: &str,
-) -> Result<Bytes, String> {
-    let answer = fetch(client, upstream, path, [], FETCH_TIMEOUT).await?;
-    match answer.status().is_success() {
-        true => Ok(answer.into_body()),
-        false => Err(format!("answered {}", answer.status())),
-    }
+    deadline: Instant,
+) -> Result<Response<Bytes>, String> {
+    let accept = (header::ACCEPT, HeaderValue::from_static(ACCEPTED_TYPES));
+    fetch(client, upstream, path, [accept], deadline.saturating_duration_since(Instant::now()))
+        .await
 }

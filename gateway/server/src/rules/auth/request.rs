@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{HeaderName, HeaderValue, Response};
+use http::{HeaderName, HeaderValue, Response, header};
 use http_body_util::{BodyExt, Limited};
 use oncegate_http::errors::chain;
 use oncegate_http::internal::send_buffered;
@@ -14,6 +14,10 @@ use oncegate_policy::definitions::Upstream;
 use tokio::time::{Instant, sleep_until};
 
 const ANSWER_BYTES_MAX: usize = 256 << 10;
+
+/// The firewalls of some providers refuse a request without this header.
+const USER_AGENT: HeaderValue =
+    HeaderValue::from_static(concat!("oncegate/", env!("CARGO_PKG_VERSION")));
 
 /// The value of a header that occurs exactly once. Duplicate credentials are ambiguous.
 pub(super) fn only_value(
@@ -33,6 +37,7 @@ pub(super) async fn fetch(
 ) -> Result<Response<Bytes>, String> {
     let mut request = http::Request::get(path).body(()).map_err(|error| error.to_string())?;
     request.headers_mut().extend(headers);
+    request.headers_mut().entry(header::USER_AGENT).or_insert(USER_AGENT);
     let (parts, ()) = request.into_parts();
     let deadline = Instant::now() + within;
     let timeout = pin!(sleep_until(deadline));

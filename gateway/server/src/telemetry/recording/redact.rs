@@ -71,7 +71,7 @@ impl<'a> Redactor<'a> {
         }
         if let Some(guard) = &route.guard {
             names.extend(guard.forward_as.as_ref().map(ToString::to_string));
-            let scopes = [&guard.scope].into_iter().chain(&guard.scope_fallback);
+            let scopes = [&guard.scope].into_iter().chain(guard.fallback_sources());
             names.extend(scopes.filter_map(|scope| scope.header()).map(str::to_owned));
         }
         Self { names, pointers, key: key.map(Key::expose), placeholders }

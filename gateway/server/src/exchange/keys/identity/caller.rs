@@ -1,7 +1,10 @@
 //! What the look-up needs of a caller, beside the principal that plugins see.
 
+use std::sync::Arc;
+
 use oncegate_policy::routes::ScopeSource;
 
+use crate::rules::auth::identification::Denial;
 use crate::rules::auth::{Authenticated, Tenant};
 
 /// What the authenticators of a route and of its overlaps have found.
@@ -9,6 +12,7 @@ use crate::rules::auth::{Authenticated, Tenant};
 pub(crate) struct CallerDetails {
     /// The tenant by the authenticator of the route's scope.
     pub(crate) tenant: Tenant,
+    pub(crate) credential: CredentialRole,
     /// The result of each authenticator of an overlap, by its name. If one fails, its rules find no key.
     pub(crate) former: Vec<(String, Option<Authenticated>)>,
 }
@@ -19,4 +23,16 @@ impl CallerDetails {
         let auth = scope.auth()?;
         self.former.iter().find(|(name, _)| name == auth)?.1.as_ref()
     }
+}
+
+/// What the headers and cookies in `scope_fallback` mean for a request on a route with an authenticator.
+#[derive(Clone, Debug, Default)]
+pub(crate) enum CredentialRole {
+    /// Nothing: the route has no fallback, or this user's credential can never become its own caller.
+    #[default]
+    None,
+    /// They are a user's. An execution also holds their record, in case a retry is not identified.
+    OfUser,
+    /// They are the caller. Holds what the client gets if their record turns out to be a user's.
+    Caller(Arc<Denial>),
 }

@@ -13,7 +13,7 @@ use sha2::{Digest, Sha256};
 
 use super::compat::Compat;
 use super::credential::ScopeBasis;
-use super::scope::{UNUSABLE, scope_of};
+use super::scope::{UNUSABLE, scope_of, scope_or_fallback};
 use crate::records::overload::{ScopeDigest, scope_digest};
 use crate::rules::auth::Tenant;
 
@@ -99,11 +99,11 @@ pub(crate) fn derivation_of(
     };
     // A plugin's parts narrow the route's scope and never replace it.
     let narrowed = Entries::of(&output.tracking.scope, view)?;
-    let scope = scope_of(rule.scope, view, release).or_else(|_| {
-        let guard = settings.policy.guard_of(rule.operation);
-        let source = guard.map_or(rule.scope, |guard| guard.scope_for(rule.scope, &view.headers));
-        scope_of(source, view, release).map_err(DerivationError::NoScope)
-    })?;
+    let scope = scope_of(rule.scope, view, release).or_else(|missing| {
+        let guard = settings.policy.guard_of(rule.operation).ok_or(missing)?;
+        scope_or_fallback(guard, rule.scope, view, release)
+    });
+    let scope = scope.map_err(DerivationError::NoScope)?;
     // Without the tenant, so that an erasure and a quota reach all records of a user.
     let whose = scope_digest(&scope.framed, &narrowed);
     let imitates_derived = release.separates_sent_keys()

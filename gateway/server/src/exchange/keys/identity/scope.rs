@@ -6,11 +6,12 @@ use http::HeaderMap;
 use oncegate_core::Framer;
 use oncegate_http::headers::joined_cookies;
 use oncegate_plugin_host as plugin_host;
-use oncegate_policy::routes::ScopeSource;
+use oncegate_policy::routes::{Guard, ScopeSource};
 
 use super::compat::Compat;
 use super::credential::{self, Credential, ScopeBasis};
 use crate::base::cookies;
+use crate::rules::auth::identification::is_sent;
 
 /// What a request lacks whose credential cannot be a scope.
 pub(super) const UNUSABLE: &str = "credential that stays the same on a retry";
@@ -28,8 +29,32 @@ pub(crate) struct FramedScope {
     pub(crate) differs_in_0_2: bool,
 }
 
-/// The route's scope. The error names what the request lacks.
-pub(crate) fn scope_of(
+/// The scope by `usual`, or else by the guard's `scope_fallback`. The error names what the request lacks.
+pub(crate) fn scope_or_fallback(
+    guard: &Guard,
+    usual: &ScopeSource,
+    view: &plugin_host::Request,
+    release: Compat,
+) -> Result<FramedScope, String> {
+    if usual.auth().is_none() || view.principal.is_some() || *usual != guard.scope {
+        return scope_of(guard.scope_for(usual, &view.headers), view, release);
+    }
+    // All credentials count, because only the API knows which of them tells its callers apart. The bytes are
+    // those of a scope by the same header and cookie, so such a policy finds these records too.
+    let mut sent = guard.fallback_sources().iter().filter(|source| is_sent(source, &view.headers));
+    let mut scope = scope_of(sent.next().unwrap_or(usual), view, release)?;
+    for source in sent {
+        let further = scope_of(source, view, release)?;
+        scope.framed.extend(further.framed);
+        scope.basis = scope.basis.max(further.basis);
+        scope.differs_in_0_1 |= further.differs_in_0_1;
+        scope.differs_in_0_2 |= further.differs_in_0_2;
+    }
+    Ok(scope)
+}
+
+/// The scope by one source.
+pub(super) fn scope_of(
     source: &ScopeSource,
     view: &plugin_host::Request,
     release: Compat,
@@ -111,8 +136,8 @@ pub(crate) fn lacks_scope(source: &ScopeSource, headers: &HeaderMap) -> bool {
 
 /// The scope's header, unless the request lacks it and the scope has a cookie instead.
 fn present_header<'a>(source: &'a ScopeSource, headers: &HeaderMap) -> Option<&'a str> {
-    let is_sent = |name: &str| headers.get_all(name).iter().any(|value| !value.is_empty());
-    source.header().filter(|name| source.cookie().is_none() || is_sent(name))
+    let has_value = |name: &str| headers.get_all(name).iter().any(|value| !value.is_empty());
+    source.header().filter(|name| source.cookie().is_none() || has_value(name))
 }
 
 /// Completes the sentence "The request has no …".

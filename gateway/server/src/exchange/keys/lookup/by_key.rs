@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use oncegate_core::{Identity, Key};
 use oncegate_plugin_host::{self as plugin_host, KeySource, Tracking};
-use oncegate_policy::routes::{KeyRule, Route, ScopeSource};
+use oncegate_policy::routes::{Guard, KeyRule, Route, ScopeSource};
 
 use super::candidates::identities;
 use super::rule_output::{RuleOutput, Source};
@@ -84,7 +84,7 @@ fn views_with_scope(
     scope: Option<&str>,
 ) -> Result<Vec<plugin_host::Request>, String> {
     let guard = settings.policy.guard_of(rule.operation);
-    let fallback = guard.and_then(|guard| guard.scope_fallback.as_ref()?.header());
+    let fallback = guard.map_or(&[][..], Guard::fallback_sources);
     match (rule.scope, scope) {
         (ScopeSource::Shared, None) => Ok(vec![plugin_host::Request::default()]),
         (ScopeSource::Shared, Some(_)) => {
@@ -93,15 +93,21 @@ fn views_with_scope(
         (ScopeSource::Principal { of, .. }, None) => {
             Err(format!("be the {of} that came with the key"))
         }
-        (ScopeSource::Principal { .. }, Some(name)) => Ok(vec![plugin_host::Request {
-            principal: Some(name.to_owned()),
-            ..Default::default()
-        }]),
+        (ScopeSource::Principal { .. }, Some(value)) => {
+            let user =
+                plugin_host::Request { principal: Some(value.to_owned()), ..Default::default() };
+            let credentials = fallback.iter().filter_map(|source| match source.cookie() {
+                Some(cookie) => view_with_header("cookie", &format!("{cookie}={value}")).ok(),
+                None => view_with_header(source.header()?, value).ok(),
+            });
+            Ok([user].into_iter().chain(credentials).collect())
+        }
         (ScopeSource::Header(name), None) => {
             Err(format!("be the value of the {name} header that came with the key"))
         }
         (ScopeSource::Header(name), Some(value)) => {
-            let names = [name.as_str()].into_iter().chain(fallback);
+            let names =
+                [name.as_str()].into_iter().chain(fallback.iter().filter_map(ScopeSource::header));
             names.map(|name| view_with_header(name, value)).collect()
         }
         (ScopeSource::Cookie { header, cookie }, None) => {

@@ -164,8 +164,9 @@ impl Candidates {
         let RuleOutput { rule, output, source } = rule_output;
         for derived in derivations {
             match derived.and_then(|one| candidate(context, settings, *rule, output, one)) {
+                Ok(new) if *source == Source::Credential => self.add_credential(new),
                 Ok(mut new) => {
-                    new.planned.is_by_earlier_tenant = *source == Source::EarlierTenant;
+                    new.planned.is_by_other_caller = *source == Source::EarlierTenant;
                     if matches!(
                         source,
                         Source::Superseded | Source::WithoutOptionalScope | Source::EarlierTenant
@@ -258,6 +259,18 @@ impl Candidates {
         }
     }
 
+    /// Adds the record of a user's credential. If an overlap has listed it, it gets the mark, and moves behind the
+    /// user's own record: of two attempts that race, the one that executes must hold both.
+    fn add_credential(&mut self, mut new: Candidate) {
+        let same = self.list.iter().position(|old| old.planned.identity == new.planned.identity);
+        if let Some(old) = same.map(|at| self.list.remove(at)) {
+            new.planned.fingerprint = old.planned.fingerprint;
+        }
+        new.planned.superseded = Some(TokenSuffix::Superseded { is_derived: new.is_derived });
+        new.planned.is_by_other_caller = true;
+        self.list.push(new);
+    }
+
     /// Takes note of an identity by this release and the current secret.
     fn set_primary(&mut self, context: &Context, rule_output: &RuleOutput<'_>, identity: Identity) {
         let RuleOutput { rule, output, source } = rule_output;
@@ -274,7 +287,8 @@ impl Candidates {
             | Source::Superseded
             | Source::Frozen
             | Source::WithoutOptionalScope
-            | Source::EarlierTenant => {}
+            | Source::EarlierTenant
+            | Source::Credential => {}
         }
     }
 }
@@ -297,7 +311,7 @@ fn candidate(
         access,
         had_other_key: false,
         superseded: None,
-        is_by_earlier_tenant: false,
+        is_by_other_caller: false,
     };
     Ok(Candidate {
         planned,

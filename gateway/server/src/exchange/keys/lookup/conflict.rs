@@ -42,6 +42,7 @@ pub(crate) fn needs_record(plan: &Plan, planned: &PlannedRecord, verdict: &Reser
         && (planned.access != Access::Owner
             || may_replace
             || may_be_of_account
+            || plan.may_be_held_by_user
             || planned.superseded.is_some())
 }
 
@@ -59,12 +60,15 @@ pub(crate) fn judge(
         return Action::Answer(ReserveVerdict::Unknown { reason, answer: None });
     }
     // The record's creator has a record by today's rule too, and that one decides.
-    let has_other_record = match planned.is_by_earlier_tenant {
+    let has_other_record = match planned.is_by_other_caller {
         true => owner::is_superseded(&record.claim.owner),
         false => owner::is_by_corrected_rule(&record.claim.owner),
     };
     if planned.superseded.is_some() && has_other_record {
         return Action::Skip;
+    }
+    if plan.may_be_held_by_user && owner::is_superseded(&record.claim.owner) {
+        return Action::Withhold;
     }
     if may_be_held(plan) && owner::is_superseded(&record.claim.owner) {
         return Action::Answer(ReserveVerdict::Mismatch);

@@ -9,7 +9,7 @@ use oncegate_policy::routes::{KeyRule, OldKeys, OldRuleUse};
 
 use super::earlier_releases::{self, Today};
 use super::rule_output::{RuleOutput, Source};
-use super::{optional_scope, tenants};
+use super::{credentials, optional_scope, tenants};
 use crate::base::pass_reason::PassReason;
 use crate::exchange::keys::identity::{
     CallerDetails, Compat, NoKey, PluginOutput, fails_every_time, run_plugins,
@@ -72,6 +72,7 @@ pub(super) fn is_only_output(input: Input<'_>, output: &PluginOutput) -> bool {
     let called = &context.rule().plugins[..=output.plugin];
     output.tracking.other.is_none()
         && caller.tenant.is_empty()
+        && !credentials::are_held(caller)
         && !optional_scope::is_set(context, called, output)
         && overlaps(context, Purpose::Identities).next().is_none()
         && !earlier_releases::may_differ(context, called, view, output)
@@ -112,6 +113,7 @@ pub(super) async fn all<'a>(
     let no_key = output.as_ref().err().cloned();
     let outputs = by_rule(context, rule, view, output).await?;
     list.extend(tenants::apply(context, rule, &caller.tenant, outputs));
+    credentials::add(context, caller, &mut list);
     Ok(RuleOutputs { list, no_key })
 }
 

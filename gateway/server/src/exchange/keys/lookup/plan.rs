@@ -26,6 +26,8 @@ pub(crate) struct Plan {
     pub(crate) replaces_unsettled: bool,
     /// Whether a request for a tenant may be holding the primary record. See [`super::tenants`].
     pub(crate) may_be_held_by_tenant: bool,
+    /// Whether the caller is a credential, whose records a user may be holding. See [`super::credentials`].
+    pub(crate) may_be_held_by_user: bool,
     /// The mark in the owner tokens of its reservations.
     pub(crate) mark: TokenSuffix,
     /// On a route whose upstream keeps receipts.
@@ -65,8 +67,9 @@ pub(crate) struct PlannedRecord {
     pub(crate) had_other_key: bool,
     /// If only earlier releases file the request here: the mark that replaces [`Plan::mark`].
     pub(crate) superseded: Option<TokenSuffix>,
-    /// Whether it differs from the primary record only by an earlier setting `tenant`.
-    pub(crate) is_by_earlier_tenant: bool,
+    /// Whether it differs from the primary record only by its caller: by an earlier setting `tenant`, or because
+    /// it is the record of the user's credential.
+    pub(crate) is_by_other_caller: bool,
 }
 
 impl PlannedRecord {
@@ -106,6 +109,7 @@ impl Plan {
             has_earlier_record: false,
             replaces_unsettled: false,
             may_be_held_by_tenant: false,
+            may_be_held_by_user: false,
             mark: if is_derived { TokenSuffix::Derived } else { TokenSuffix::Sent },
             receipts: None,
             is_without_store: false,

@@ -49,7 +49,8 @@ impl Receipts {
                 Source::Superseded
                 | Source::Frozen
                 | Source::WithoutOptionalScope
-                | Source::EarlierTenant => continue,
+                | Source::EarlierTenant
+                | Source::Credential => continue,
             };
             let receipt = receipt(context, *rule, output);
             receipts.list.extend(receipt.map(|receipt| Receipt { only_with, ..receipt }));

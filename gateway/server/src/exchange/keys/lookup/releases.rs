@@ -87,7 +87,9 @@ pub(super) fn with_earlier_releases(
     };
     let look_first = Strategy::LookFirst(RecordFilter::Any);
     let strategy = match source {
-        Source::Plugins | Source::Superseded | Source::EarlierTenant => Strategy::Reserve,
+        Source::Plugins | Source::Superseded | Source::EarlierTenant | Source::Credential => {
+            Strategy::Reserve
+        }
         Source::Alternative | Source::Frozen => look_first,
         Source::WithoutOptionalScope => Strategy::LookFirst(RecordFilter::Uncorrected),
     };

@@ -26,6 +26,8 @@ pub(super) enum Source {
     WithoutOptionalScope,
     /// The current plugins, for the caller as an earlier setting `tenant` saw it. See [`super::tenants`].
     EarlierTenant,
+    /// The current plugins, for a user's credential as its own caller. See [`super::credentials`].
+    Credential,
 }
 
 impl<'a> RuleOutput<'a> {

@@ -1,0 +1,51 @@
+//! `scope_fallback` of a route: the credentials that identify a caller whom `scope` does not identify.
+
+use oncegate_config::form::Form;
+use oncegate_config::reader::{Node, Read};
+
+use crate::routes::key_rule::ScopeSource;
+use crate::values::headers::Header;
+
+/// Headers and cookies, each as a scope of its own. Beside a scope by a header, it is one header.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ScopeFallback {
+    /// In the order of the policy. Never empty.
+    pub sources: Vec<ScopeSource>,
+}
+
+impl ScopeFallback {
+    /// As the policy has it, with commas between the entries.
+    pub fn describe(&self) -> String {
+        let entry = |source: &ScopeSource| match source.cookie() {
+            Some(name) => format!("{COOKIE_PREFIX}{name}"),
+            None => source.header().unwrap_or_default().to_owned(),
+        };
+        self.sources.iter().map(entry).collect::<Vec<_>>().join(", ")
+    }
+}
+
+const COOKIE_PREFIX: &str = "cookie:";
+
+/// One entry of the setting: `"X-Api-Key"` or `"cookie:session"`.
+#[derive(Clone, Debug)]
+pub(crate) struct FallbackEntry(pub(crate) ScopeSource);
+
+impl Read for FallbackEntry {
+    fn read(node: &Node<'_>) -> Option<Self> {
+        let Some(name) = node.value.as_str().and_then(|text| text.strip_prefix(COOKIE_PREFIX))
+        else {
+            return Header::read(node).map(|header| Self(ScopeSource::Header(header.0)));
+        };
+        // A cookie's name is a token, like that of a header (RFC 6265, 4.1.1).
+        match http::HeaderName::try_from(name) {
+            Ok(_) => Some(Self(ScopeSource::Cookie { header: None, cookie: name.to_owned() })),
+            Err(_) => {
+                node.refuse("must have only a name after `cookie:`, as in \"cookie:session\"")
+            }
+        }
+    }
+
+    fn form() -> Form {
+        Header::form().or(Form::text("cookie", "^cookie:[!#$%&'*+.^_`|~0-9A-Za-z-]+$"))
+    }
+}

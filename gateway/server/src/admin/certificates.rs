@@ -1,0 +1,70 @@
+//! The listener's certificates, for `GET /status` and for the metrics.
+
+use std::time::SystemTime;
+
+use oncegate_admin_api::internal::{Certificate, CertificateState as State, FailedRenewal};
+use oncegate_http::internal::CertificateState;
+
+use super::values::time;
+use crate::exchange::gateway::Gateway;
+use crate::telemetry::metrics::certificates::CertificateGauges;
+
+/// A certificate expires soon in the last sixth of its life, and at the earliest two weeks before its end. ACME
+/// clients renew with a third left, so that holds for certificates of six days too. The alert has the same rule.
+const SOON_SHARE: u32 = 6;
+const SOON_MAX: std::time::Duration = std::time::Duration::from_secs(14 * 24 * 3_600);
+
+pub(super) fn status(gateway: &Gateway) -> Vec<Certificate> {
+    let now = SystemTime::now();
+    let describe = |it: &CertificateState| Certificate {
+        file: it.file.display().to_string(),
+        names: it.names.clone(),
+        not_after: it.validity.map(|(_, last)| time(last)),
+        state: it.validity.map(|validity| state_of(validity, now)),
+        failed_renewal: (it.failure.as_ref())
+            .map(|failure| FailedRenewal { at: time(failure.at), reason: failure.reason.clone() }),
+    };
+    gateway.certificates().iter().map(describe).collect()
+}
+
+pub(super) fn gauges(gateway: &Gateway) -> Vec<CertificateGauges> {
+    let gauges = |it: &CertificateState| CertificateGauges {
+        file: it.file.display().to_string(),
+        validity: it.validity,
+        has_failed: it.failure.is_some(),
+    };
+    gateway.certificates().iter().map(gauges).collect()
+}
+
+fn state_of((first, last): (SystemTime, SystemTime), now: SystemTime) -> State {
+    let soon = (last.duration_since(first).unwrap_or_default() / SOON_SHARE).min(SOON_MAX);
+    match last.duration_since(now) {
+        Err(_) => State::Expired,
+        Ok(_) if now < first => State::NotYetValid,
+        Ok(left) if left < soon => State::ExpiresSoon,
+        Ok(_) => State::Valid,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::{Duration, UNIX_EPOCH};
+
+    use super::*;
+
+    #[test]
+    fn a_certificate_expires_soon_only_after_its_usual_time_of_renewal() {
+        let hour = |hours: u64| UNIX_EPOCH + Duration::from_secs(hours * 3_600);
+        for (days, hours_left, expected) in [
+            (90, 15 * 24, State::Valid),
+            (90, 13 * 24, State::ExpiresSoon),
+            (6, 40, State::Valid),
+            (6, 23, State::ExpiresSoon),
+            (6, 6 * 24 + 1, State::NotYetValid),
+        ] {
+            let last = 100 + days * 24;
+            assert_eq!(state_of((hour(100), hour(last)), hour(last - hours_left)), expected);
+        }
+        assert_eq!(state_of((hour(1), hour(2)), hour(3)), State::Expired);
+    }
+}

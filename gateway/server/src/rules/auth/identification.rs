@@ -1,0 +1,141 @@
+//! Tells three kinds of credential apart, for a route with `scope_fallback`: a user's, one that is nobody's,
+//! and one that may be a user's but is not accepted now.
+//!
+//! Only the second kind becomes its own caller. The third is refused, because its client will retry with a
+//! refreshed credential. If the request had run under the first one, that retry would not find its record.
+
+use bytes::Bytes;
+use http::request::Parts;
+use http::{HeaderName, Response, StatusCode, Uri, header};
+use oncegate_http::upstream::UpstreamClient;
+use oncegate_policy::definitions::{AuthMethod, ForwardAuth, PrincipalSource};
+use oncegate_policy::routes::ScopeSource;
+use serde_json::Value;
+
+use super::forward;
+use crate::base::cookies;
+use crate::base::problem::Problem;
+
+/// The headers of the application's refusal that its client needs.
+const RELAYED_HEADERS: [HeaderName; 4] =
+    [header::CONTENT_TYPE, header::LOCATION, header::RETRY_AFTER, header::WWW_AUTHENTICATE];
+
+/// Why a credential gives no user.
+pub(crate) enum Unidentified {
+    /// The authenticator does not know such a credential, so the API decides about it.
+    Nobody(Denial),
+    /// It may be a user's: it has expired, or it cannot be checked now.
+    Refused(Denial),
+}
+
+/// What a client gets whose credential is not accepted.
+#[derive(Debug)]
+pub(crate) struct Denial {
+    pub(crate) problem: Problem,
+    /// The application's own response, which replaces that of the problem. Clients refresh on its codes.
+    pub(crate) response: Option<Box<Response<Bytes>>>,
+}
+
+impl From<Problem> for Denial {
+    fn from(problem: Problem) -> Self {
+        Self { problem, response: None }
+    }
+}
+
+/// Whether a request has the header or cookie of one entry of `scope_fallback`.
+pub(crate) fn is_sent(source: &ScopeSource, headers: &http::HeaderMap) -> bool {
+    source.header().is_some_and(|name| headers.get(name).is_some_and(|value| !value.is_empty()))
+        || source.cookie().is_some_and(|name| cookies::values(headers, name).next().is_some())
+}
+
+/// Whether the request has a credential for the authenticator that `fallback` does not list.
+pub(super) fn has_unlisted(method: &AuthMethod, parts: &Parts, fallback: &[ScopeSource]) -> bool {
+    let is_unlisted = |name: &str| {
+        let lists = |source: &ScopeSource| {
+            source.header() == Some(name) || (name == "cookie" && source.cookie().is_some())
+        };
+        parts.headers.get_all(name).iter().any(|value| !value.is_empty())
+            && !fallback.iter().any(lists)
+    };
+    match method {
+        AuthMethod::Jwt(_) => is_unlisted("authorization"),
+        AuthMethod::ApiKey(keys) => is_unlisted(&keys.header),
+        AuthMethod::ClientCertificate(_) => false,
+        // Without headers, the credential is in the URL.
+        AuthMethod::Forward(forward) => {
+            forward.headers.is_empty() || forward.headers.iter().any(|name| is_unlisted(name))
+        }
+    }
+}
+
+/// Asks the service of a `forward` authenticator. Returns the principal, and the JSON in which it was found.
+pub(super) async fn ask(
+    rule: &ForwardAuth,
+    parts: &Parts,
+    client: Option<&UpstreamClient>,
+    fallback: &[ScopeSource],
+) -> Result<(String, Value), Unidentified> {
+    let answer = forward::call(rule, parts, client).await;
+    let answer = answer.map_err(|problem| Unidentified::Refused(problem.into()))?;
+    let said = |why| Problem::Unauthenticated { why, challenges: Vec::new() };
+    // Only an endpoint such as `/me` was written for the application's clients.
+    let field = match &rule.principal {
+        PrincipalSource::Json(field) => Some(field),
+        PrincipalSource::Header(_) => None,
+    };
+    let relayed = |problem| Denial { problem, response: field.map(|_| relay(&answer)) };
+    match (field, answer.status()) {
+        (Some(_), StatusCode::TOO_MANY_REQUESTS) => {
+            return Err(Unidentified::Refused(relayed(said("The identity service answers 429."))));
+        }
+        (Some(_), StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY) => {
+            return Err(Unidentified::Nobody(relayed(said("The credentials were not accepted."))));
+        }
+        // Applications also use 307 for a user who must renew a session, so only a guest is nobody.
+        (Some(_), StatusCode::TEMPORARY_REDIRECT) if !leads_to(&answer, &rule.path) => {
+            let refusal = relayed(said("Nobody is signed in."));
+            return Err(
+                match fallback.first().is_some_and(|first| is_sent(first, &parts.headers)) {
+                    true => Unidentified::Refused(refusal),
+                    false => Unidentified::Nobody(refusal),
+                },
+            );
+        }
+        (Some(field), status) if status.is_success() && lacks(&answer, field.as_str()) => {
+            let why = "The identity service's JSON lacks the field that `principal` names.";
+            return Err(Unidentified::Nobody(said(why).into()));
+        }
+        (Some(_) | None, _) => {}
+    }
+    forward::read(rule, &answer).map_err(|problem| {
+        match matches!(problem, Problem::AuthUnavailable) {
+            true => Unidentified::Refused(problem.into()),
+            false if answer.status().is_client_error() => Unidentified::Nobody(relayed(problem)),
+            false => Unidentified::Nobody(problem.into()),
+        }
+    })
+}
+
+/// Whether a redirect leads to another spelling of the endpoint, such as `/me/` or `/en/me`.
+fn leads_to(answer: &Response<Bytes>, endpoint: &str) -> bool {
+    let location = answer.headers().get(header::LOCATION);
+    let location = location.and_then(|value| Uri::try_from(value.as_bytes()).ok());
+    let endpoint = endpoint.split('?').next().unwrap_or_default().trim_end_matches('/');
+    location.is_none_or(|location| location.path().trim_end_matches('/').ends_with(endpoint))
+}
+
+/// Whether the body is JSON without this field, such as `{"authenticated": false}`.
+fn lacks(answer: &Response<Bytes>, pointer: &str) -> bool {
+    serde_json::from_slice::<Value>(answer.body()).is_ok_and(|json| json.pointer(pointer).is_none())
+}
+
+fn relay(answer: &Response<Bytes>) -> Box<Response<Bytes>> {
+    let mut response = Response::new(answer.body().clone());
+    *response.status_mut() = answer.status();
+    for name in RELAYED_HEADERS {
+        for value in answer.headers().get_all(&name) {
+            response.headers_mut().append(&name, value.clone());
+        }
+    }
+    Box::new(response)
+}

@@ -1,0 +1,142 @@
+//! Several certificates, their renewal, and what operators see of them.
+
+use std::fs;
+use std::ops::Range;
+use std::os::unix::fs::symlink;
+use std::path::Path;
+
+use oncegate_test_support::gateway::Launch;
+use oncegate_test_support::operator::command;
+use oncegate_test_support::tls::{Authority, Identity};
+use oncegate_test_support::wait::until;
+use oncegate_test_support::{Gateway, Policy};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use serde_json::{Value, json};
+
+use super::Backend;
+
+const VALID: Range<i32> = 2020..2120;
+const FAILING: &str = "oncegate_certificate_renewal_failing";
+
+fn write_as_certbot(directory: &Path, identity: &Identity) {
+    fs::create_dir_all(directory).expect("created");
+    fs::write(directory.join("fullchain.pem"), &identity.certificate).expect("written");
+    fs::write(directory.join("privkey.pem"), &identity.key).expect("written");
+}
+
+/// A mounted Secret changes by the swap of one symbolic link.
+fn write_as_kubernetes(directory: &Path, version: &str, identity: &Identity) {
+    fs::create_dir_all(directory.join(version)).expect("created");
+    for (name, text) in [("tls.crt", &identity.certificate), ("tls.key", &identity.key)] {
+        fs::write(directory.join(version).join(name), text).expect("written");
+        if !directory.join(name).is_symlink() {
+            symlink(Path::new("..data").join(name), directory.join(name)).expect("linked");
+        }
+    }
+    symlink(version, directory.join("..new")).expect("linked");
+    fs::rename(directory.join("..new"), directory.join("..data")).expect("renamed");
+}
+
+/// Whether a client that asks for this name gets this certificate, and accepts it.
+async fn serves(gateway: &Gateway, authority: &Authority, name: &str, identity: &Identity) -> bool {
+    let expected = CertificateDer::from_pem_slice(identity.certificate.as_bytes()).expect("PEM");
+    let stream = authority.client().asking_for(name).connect(gateway.address()).await;
+    stream.is_ok_and(|stream| stream.get_ref().1.peer_certificates() == Some(&[expected]))
+}
+
+/// Waits until the first certificate has a failed renewal with this reason, or has none.
+async fn until_reason(gateway: &Gateway, text: Option<&str>) -> Value {
+    until("the state of the renewal", async || {
+        let certificate = gateway.status().await["certificates"][0].clone();
+        let is_there = match (certificate["failed_renewal"]["reason"].as_str(), text) {
+            (Some(reason), Some(text)) => reason.contains(text),
+            (reason, text) => reason == text,
+        };
+        is_there.then_some(certificate)
+    })
+    .await
+}
+
+#[tokio::test]
+async fn a_client_gets_the_certificate_for_its_name_and_a_new_one_needs_no_restart() {
+    let (backend, authority) = (Backend::new().await, Authority::new());
+    let directory = tempfile::tempdir().expect("a directory");
+    let [default, wildcard, api, renewed] =
+        ["127.0.0.1", "*.shop.test", "api.shop.test", "api.shop.test"]
+            .map(|name| authority.identity_for("gateway", name, VALID));
+    authority.install(&default);
+    write_as_certbot(&directory.path().join("all"), &wildcard);
+    let expired = authority.identity_for("gateway", "old.shop.test", 2019..2020);
+    write_as_certbot(&directory.path().join("old"), &expired);
+    let section = authority.section(&format!("directory = {:?}", directory.path()));
+    let gateway = backend.gateway(&[&section]).await;
+    let serves = async |name, identity| serves(&gateway, &authority, name, identity).await;
+    assert!(serves("127.0.0.1", &default).await);
+    for name in ["api.shop.test", "WWW.shop.test", "old.shop.test"] {
+        assert!(serves(name, &wildcard).await, "{name}");
+    }
+
+    for (version, identity) in [("..1", &api), ("..2", &renewed)] {
+        write_as_kubernetes(&directory.path().join("api"), version, identity);
+        until("the new certificate", async || {
+            serves("api.shop.test", identity).await.then_some(())
+        })
+        .await;
+    }
+    assert!(serves("www.shop.test", &wildcard).await);
+    fs::remove_dir_all(directory.path().join("api")).expect("removed");
+    until("the wildcard", async || serves("api.shop.test", &wildcard).await.then_some(())).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_bad_renewal_is_reported_and_never_replaces_a_valid_certificate() {
+    let (backend, authority) = (Backend::new().await, Authority::new());
+    let identity = |years| authority.identity_for("gateway", "api.test", years);
+    let good = identity(VALID);
+    authority.install(&good);
+    let gateway = backend.gateway(&[&authority.section("")]).await;
+    for (bad, reason) in [
+        (identity(2019..2020), "expired on Wed, 01 Jan 2020"),
+        (identity(2110..2120), "is not valid before"),
+        (Identity { key: good.key.clone(), ..identity(VALID) }, "does not match the key"),
+        (Identity { certificate: String::new(), ..identity(VALID) }, "no certificate in"),
+    ] {
+        authority.install(&bad);
+        let shown = until_reason(&gateway, Some(reason)).await;
+        assert_eq!(shown["names"], json!(["api.test"]));
+        assert_eq!([&shown["not_after"], &shown["state"]], ["2120-01-01T00:00:00Z", "valid"]);
+        assert!(serves(&gateway, &authority, "api.test", &good).await, "{reason}");
+        assert_eq!(gateway.metrics().await.sum(FAILING, &[]), 1);
+    }
+    assert!(command(&gateway, &["status"], &[]).out.contains("renewal failed at"));
+
+    let renewed = identity(2020..2121);
+    authority.install(&renewed);
+    until_reason(&gateway, None).await;
+    assert!(serves(&gateway, &authority, "api.test", &renewed).await);
+    let metrics = gateway.metrics().await;
+    assert_eq!(metrics.sum(FAILING, &[]), 0);
+    // date -ud 2121-01-01 +%s
+    assert_eq!(metrics.sum("oncegate_certificate_not_after_timestamp_seconds", &[]), 4_765_132_800);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_directory_needs_one_certificate_at_startup_and_its_problems_are_listed() {
+    let (backend, authority) = (Backend::new().await, Authority::new());
+    let directory = tempfile::tempdir().expect("a directory");
+    let section = format!("[tls]\ndirectory = {:?}\n", directory.path());
+    let policy = Policy::payments(&backend.upstream).section(&section);
+    let refusal = Launch::new(&backend.store, policy).refused().await;
+    assert!(refusal.log.contains("has no subdirectory"), "{}", refusal.log);
+
+    fs::create_dir(directory.path().join("empty")).expect("created");
+    write_as_certbot(
+        &directory.path().join("old"),
+        &authority.identity_for("a", "a.test", 2019..2020),
+    );
+    let gateway = backend.gateway(&[&section]).await;
+    let printed = command(&gateway, &["status"], &[]).out;
+    assert!(printed.contains("(a.test): EXPIRED at 2020-01-01T00:00:00Z"), "{printed}");
+    assert!(printed.contains("empty/fullchain.pem cannot be read"), "{printed}");
+}
