@@ -67,7 +67,7 @@ for purpose; do
     neighbours-quick) needed+=(redis-server curl "${servers[@]}") ;;
     neighbours)
       needed+=(redis-server curl "${servers[@]}" "$jdk" /usr/share/java/jetty9-server.jar:libjetty9-java)
-      needed+=(go:golang-go runsc npm python3-venv git chromium docker-registry)
+      needed+=(go:golang-go runsc npm python3-venv git chromium docker-registry openssl caddy certbot pebble)
       ;;
     clients-quick) needed+=(redis-server curl "$node" npm python3-venv) ;;
     clients) needed+=(redis-server curl "$node" npm python3-venv "$jdk" mvn:maven go:golang-go chromium) ;;

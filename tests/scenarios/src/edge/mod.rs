@@ -6,6 +6,7 @@
 pub mod corpus;
 pub mod h2;
 pub mod memory;
+pub mod nginx;
 pub mod origin;
 pub mod raw;
 pub mod servers;

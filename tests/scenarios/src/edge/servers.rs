@@ -139,6 +139,11 @@ impl Server {
         Ok(servers)
     }
 
+    /// Starts nginx alone. It is a proxy in front of itself.
+    pub async fn start_nginx() -> io::Result<Self> {
+        Ok(Self { running: SERVERS[0].start().await?, taken: 0 })
+    }
+
     /// Its display name.
     pub fn name(&self) -> &'static str {
         self.running.name()

@@ -9,7 +9,7 @@ import { chromium } from "playwright-core";
 
 import { AUDIENCE, startProvider } from "./provider.js";
 import { atEnd, endAll, listen, startGateway, until } from "./servers.js";
-import { byJwt, bySession, bySharedSecret, byUserinfo, orders, startShop } from "./shop.js";
+import { byAnyCredential, byJwt, bySession, bySharedSecret, byUserinfo, orders, startShop } from "./shop.js";
 import { startVendor, VENDORS } from "./vendors.js";
 
 const cases = [];
@@ -128,10 +128,41 @@ test("with a mistyped issuer, the log names the right one", 0, async () => {
   await gateway.untilLogged(`the provider's issuer is \`${provider.url}\``);
 });
 
-test("a token of another issuer, or for another audience, is refused", 0, async () => {
+test("the provider's token for another audience is refused", 0, async () => {
+  const { ana } = await setUp((issuer) => jwt(issuer, "urn:other"));
+  equal(await ana.order("a"), "401 not-authenticated, 401 not-authenticated");
+});
+
+test("a token of another issuer runs once if the API accepts it", 1, async () => {
   const other = await startVendor(VENDORS.Keycloak);
-  for (const options of [() => jwt(other.issuer), (issuer) => jwt(issuer, "urn:other")]) {
-    equal(await (await setUp(options)).ana.order("a"), "401 not-authenticated, 401 not-authenticated");
+  const { ana } = await setUp(() => jwt(other.issuer));
+  equal(await ana.order("a"), "201 fresh ana");
+  equal(await ana.order("a"), "201 replayed ana");
+});
+
+// Six callers are accepted. Each orders once without the gateway, and twice with one key through it.
+test("users, partners and guests get the API's own status, and each order runs once", 12, async () => {
+  const { issuer, jwksUri, token } = await startVendor(VENDORS.Keycloak);
+  const shop = await startShop(byAnyCredential({ issuer, jwksUri, validators: { aud: false } }));
+  const options = jwt(issuer, VENDORS.Keycloak.audience).replace("jwt", "jwt,header:X-Api-Key,cookie:cart");
+  const gateway = await startGateway(shop, options);
+  const callers = [
+    [201, async () => ({ Authorization: `Bearer ${await token()}` })],
+    [201, () => ({ Authorization: "Bearer key-1" })],
+    [201, () => ({ "X-Api-Key": "key-1" })],
+    [201, () => ({ "X-Api-Key": "key-2" })],
+    [201, () => ({ Cookie: `cart=one; seen=${Math.random()}` })],
+    [201, () => ({ Cookie: "cart=two" })],
+    [401, () => ({ Authorization: "Bearer wrong" })],
+    [401, () => ({ "X-Api-Key": "wrong" })],
+    [401, () => ({})],
+  ];
+  for (const [status, credential] of callers) {
+    for (const url of [shop, gateway.url, gateway.url]) {
+      const answer = await fetch(`${url}/orders`, { method: "POST", headers: { "Idempotency-Key": "a", ...(await credential()) } });
+      equal(answer.status, status, `${credential}`);
+      equal((await answer.json()).code, undefined, "the response is the API's");
+    }
   }
 });
 
@@ -142,17 +173,19 @@ test("tokens with a shared secret are replayed by the API's /me", 2, async () =>
   equal(await order(await login("ana")), "201 fresh");
   equal(await order(await login("ana")), "201 replayed");
   equal(await order(await login("ben")), "201 fresh");
-  equal(await order("expired"), "401 not-authenticated");
+  equal(await order("expired"), "401 released");
 });
 
 test("a retry in a new session is replayed by the API's /me", 2, async () => {
   const gateway = await startGateway(await startShop(bySession()), "--caller cookie:connect.sid --userinfo /me");
   const page = await open(gateway.url);
-  for (const [user, outcome] of [["ana", "fresh"], ["ana", "replayed"], ["ben", "fresh"]]) {
+  // A session that has run the order gets the refusal of /me. Any other gets that of the API.
+  const rounds = [["ana", "fresh", "401 invalid"], ["ana", "replayed", "401 released"], ["ben", "fresh", "401 invalid"]];
+  for (const [user, outcome, afterLogout] of rounds) {
     equal(await page.evaluate(post, { url: "/login", user }), "200 unprotected");
     equal(await page.evaluate(post, { url: "/orders", key: "a" }), `201 ${outcome}`);
     await page.evaluate(post, { url: "/logout" });
-    equal(await page.evaluate(post, { url: "/orders", key: "a" }), "401 not-authenticated");
+    equal(await page.evaluate(post, { url: "/orders", key: "a" }), afterLogout);
   }
 });
 

@@ -34,6 +34,16 @@ export const byJwt = (options) => [
   userBy((request) => request.auth.payload.sub),
 ];
 
+/** Users send a JWT, partners an API key in either of two headers, and guests the cookie of their cart. */
+export function byAnyCredential(options) {
+  const partners = new Map([["key-1", "acme"], ["key-2", "zenith"]]);
+  const withoutToken = userBy(({ headers }) =>
+    partners.get(headers["x-api-key"] ?? headers.authorization?.replace("Bearer ", "")) ?? headers.cookie?.match(/cart=(\w+)/)?.[1],
+  );
+  const tokens = express.Router().use(byJwt(options));
+  return [withoutToken, (request, answer, next) => (request.user ? next() : tokens(request, answer, next))];
+}
+
 export const byUserinfo = (url) =>
   userBy(async ({ headers: { authorization } }) => (await (await fetch(url, { headers: { authorization } })).json()).sub);
 

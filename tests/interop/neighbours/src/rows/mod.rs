@@ -2,6 +2,7 @@
 
 mod applications;
 mod callers;
+mod edge;
 mod idle;
 mod plugins;
 mod proofs;
@@ -28,6 +29,7 @@ const GROUPS: &[&[Row]] = &[
     &stores::ROWS,
     &plugins::ROWS,
     &registry::ROWS,
+    &edge::ROWS,
 ];
 
 /// Every row, in the order of the ids.

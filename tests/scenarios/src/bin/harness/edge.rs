@@ -9,7 +9,7 @@ use oncegate_scenarios::edge::corpus::{self, Case};
 use oncegate_scenarios::edge::origin::{Origin, Strict};
 use oncegate_scenarios::edge::raw::{self, TableResult};
 use oncegate_scenarios::edge::servers::Server;
-use oncegate_scenarios::edge::{Outcome, h2, memory, slow};
+use oncegate_scenarios::edge::{Outcome, h2, memory, nginx, slow};
 use oncegate_test_support::{StoreKind, World};
 
 /// The most memory that one client may occupy, as a multiple of the configured limit.
@@ -20,7 +20,10 @@ pub(crate) async fn run() -> Result<ExitCode> {
     let mut strict = Origin::Strict(Strict::start().await.context("no port is free")?);
     let raw = raw::run(&cases, &mut strict).await;
     report(&raw);
-    let disagreements = differential(&cases).await?;
+    let beside_nginx = nginx::compare(&cases).await.context("nginx cannot be compared")?;
+    beside_nginx.findings.iter().for_each(|finding| println!("{finding}"));
+    println!("Requests that only nginx forwards, as the manual says: {}", beside_nginx.explained);
+    let disagreements = differential(&cases).await? + beside_nginx.findings.len();
 
     let slow = slow::Slow::start().await.cases().await;
     let slow_passed = table("Slow clients: which limit let them go, and after how long", &slow);
