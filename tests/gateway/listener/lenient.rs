@@ -7,7 +7,6 @@ use oncegate_test_support::{Policy, Request, Route, StoreKind, World};
 async fn world() -> World {
     World::start(StoreKind::Embedded, |upstream| {
         Policy::with(upstream)
-            .section("[listener]\nh2c = true\n")
             .route(Route::guarded(OPERATION, PAYMENTS).scope_header("X-Account"))
             .route(Route::open("rest", &["GET", "POST"], "/{*rest}"))
     })

@@ -190,7 +190,8 @@ async fn one_setting_adds_the_client_the_host_and_the_path_to_the_access_log() {
     let upstream = Upstream::start().await;
     for format in ["json", "text"] {
         let store = Store::start(StoreKind::Embedded);
-        let behind_proxy = "[listener]\ntrusted_proxies = [\"127.0.0.1\"]\n";
+        let behind_proxy =
+            "[listener]\naddress = \"127.0.0.1:0\"\ntrusted_proxies = [\"127.0.0.1\"]\n";
         let gateway = Launch::new(&store, Policy::payments(&upstream).section(behind_proxy))
             .env("ONCEGATE_LISTENER__ACCESS_LOG", format)
             .env("ONCEGATE_LISTENER__ACCESS_LOG_REQUEST", "true")

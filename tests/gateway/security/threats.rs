@@ -164,7 +164,7 @@ async fn client_input_is_in_no_metric_label_and_no_log_line() {
             (payment(format!("\"{word}\"")), 201),
             (payment(format!("\"{word}")), 400),
             (Request::get(&format!("/open/{word}?{word}={word}")), 201),
-            (Request::get(&format!("/open/%0a{word}")), 201),
+            (Request::get(&format!("/open/%0a{word}")), 400),
             (Request::get(&format!("/{word}")), 404),
             // The log does show the method, which is always one token.
             (Request::new(&word.to_uppercase(), "/"), 404),

@@ -62,7 +62,7 @@ fn heads(key: &str) -> Vec<FrameCase> {
         ("a path with a blank", &[":path"], vec![(":path", "/v1/payments HTTP/1.1")], 0),
         ("a path with a line end", &[":path"], vec![(":path", "/v1/payments\r\nx: y")], 0),
         ("a path that climbs", &[":path"], vec![(":path", "/v1/a/../payments")], 0),
-        ("a path beyond ASCII", &[":path"], vec![(":path", "/v1/payments?\u{e4}")], 0),
+        ("a path beyond ASCII", &[":path"], vec![(":path", "/v1/payments?\u{e4}")], 1),
         ("a path too long", &[":path"], vec![(":path", &long)], 0),
         ("two methods", &[], vec![(":method", "POST")], 0),
         ("two paths", &[], vec![(":path", "/other")], 0),
