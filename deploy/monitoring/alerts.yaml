@@ -75,6 +75,15 @@ groups:
         annotations:
           summary: "Retries of {{ $labels.operation }} reach the API again: {{ $labels.cause }}."
           runbook: docs/operations/runbook.md#oncegateretriesgetthrough
+      # The other codes have their own alerts.
+      - alert: OncegateProblem
+        expr: "max by (job, operation, code) (oncegate_problems{code=~\"no-.*|unlisted-.*|other-path|not-authenticated|unused-key-.*|tenant-ignored|body-cut|clock-differs\"}) > 0"
+        for: 10m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "A gateway has reported the problem {{ $labels.code }} for ten minutes."
+          runbook: docs/operations/runbook.md#oncegateproblem
       - alert: OncegateUndecided
         expr: "sum by (job, operation) ((oncegate_executions_total{ending=\"unknown\"} unless oncegate_executions_total{ending=\"unknown\"} offset 10m) or increase(oncegate_executions_total{ending=\"unknown\"}[10m])) > 0"
         for: 0m

@@ -275,6 +275,24 @@ tests:
       - eval_time: 80m
         alertname: OncegateRetriesGetThrough
 
+  # A route loses its keys for good, another for five minutes, and a new store is no reason for an alert.
+  - interval: 1m
+    input_series:
+      - series: oncegate_problems{job="oncegate", instance="a", operation="pay", code="no-key", severity="critical"}
+        values: 1x20
+      - series: oncegate_problems{job="oncegate", instance="a", operation="tip", code="no-key", severity="critical"}
+        values: 1x5 stale
+      - series: oncegate_problems{job="oncegate", instance="a", operation="-", code="store-new", severity="notice"}
+        values: 1x20
+    alert_rule_test:
+      - eval_time: 12m
+        alertname: OncegateProblem
+        exp_alerts:
+          - exp_labels: {job: oncegate, operation: pay, code: no-key, severity: ticket}
+            exp_annotations:
+              summary: "A gateway has reported the problem no-key for ten minutes."
+              runbook: docs/operations/runbook.md#oncegateproblem
+
   # Two in a hundred executions came under a fresh key for the same request.
   - interval: 1m
     input_series:

@@ -130,3 +130,11 @@ pub(crate) async fn route_warnings(gateway: &Gateway) -> Vec<String> {
     let all = status["route_warnings"].as_array().expect("a list").iter();
     all.map(|it| format!("{} {}", it["operation"], it["code"]).replace('"', "")).collect()
 }
+
+/// The entry of `problems` that has this code.
+pub(crate) async fn current_problem(gateway: &Gateway, code: &str) -> serde_json::Value {
+    let status = gateway.status().await;
+    let all = status["problems"].as_array().expect("a list");
+    let found = all.iter().find(|problem| problem["code"] == code);
+    found.unwrap_or_else(|| panic!("no problem {code} in {all:?}")).clone()
+}

@@ -15,6 +15,7 @@
 mod activity;
 mod certificates;
 mod control;
+mod current_problem;
 mod erase;
 mod fleet;
 mod labels;
@@ -33,6 +34,7 @@ pub mod internal {
     pub use crate::activity::*;
     pub use crate::certificates::*;
     pub use crate::control::*;
+    pub use crate::current_problem::*;
     pub use crate::erase::*;
     pub use crate::fleet::*;
     pub use crate::labels::*;

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::certificates::Certificate;
+use crate::current_problem::CurrentProblem;
 use crate::values::{Level, SHA256_PATTERN, Time};
 
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
@@ -24,6 +25,10 @@ pub struct Status {
     #[schemars(range(min = 0))]
     pub reservations_held: i64,
     pub store: StoreStatus,
+    /// All current problems, worst first. They include what `warnings` and `route_warnings` have.
+    // Missing before 0.6.0.
+    #[serde(default)]
+    pub problems: Vec<CurrentProblem>,
     /// Files with a password or token that cannot be used, misspelled environment variables, and a start
     /// that may have missed its embedded store.
     // Missing before 0.3.0.
@@ -73,7 +78,8 @@ pub struct StoreStatus {
 pub struct RouteWarning {
     pub operation: String,
     /// Stable: `no-key`, `no-caller`, `unlisted-method`, `unlisted-call`, `no-form`, `not-authenticated`,
-    /// `guard-removed`, `tenant-ignored`, `body-cut`, `ran-twice-` with a cause, or `receipts-distrusted`.
+    /// `other-path`, `guard-removed`, `tenant-ignored`, `body-cut`, `receipts-distrusted`, or `ran-twice-` or
+    /// `unused-key-` with a cause.
     pub code: String,
     /// For people.
     pub detail: String,

@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::current_problem::CurrentProblem;
 use crate::values::{SHA256_PATTERN, Time};
 
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
@@ -15,6 +16,10 @@ pub struct UnknownTotals {
     pub oldest: Option<UnknownEntry>,
     pub first_to_expire: Option<UnknownEntry>,
     pub groups: Vec<UnknownGroup>,
+    /// The causes that this gateway has seen, such as a proxy. `/status` lists them too.
+    // Missing before 0.6.0.
+    #[serde(default)]
+    pub problems: Vec<CurrentProblem>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]

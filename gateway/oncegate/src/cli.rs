@@ -4,6 +4,7 @@
 
 mod admin_client;
 mod against;
+mod before_traffic;
 mod check;
 mod demo;
 mod explain;
@@ -14,6 +15,7 @@ mod keys;
 mod load;
 mod openapi;
 mod overlap;
+mod problem_line;
 mod promise;
 mod record;
 mod schema;

@@ -21,5 +21,5 @@ pub use self::authenticator::{Issuer, UserCheck, Userinfo, is_jwt};
 pub use self::key_header::parse_key_header;
 pub use self::operations::Write;
 pub use self::receipts::ReceiptHandler;
-pub use self::recipe::{RECIPES, Recipe};
+pub use self::recipe::{RECIPES, Recipe, example_lines};
 pub use self::setup::{FirstPolicy, Setup, first_policy, has_policies, needs_caller};

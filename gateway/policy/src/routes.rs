@@ -16,7 +16,7 @@ pub(crate) mod written;
 
 pub use self::comparison::BodyComparison;
 pub use self::coverage::{Coverage, GuardedWrites, Handling, RouteOutline, parse_match};
-pub use self::exceptions::Exception;
+pub use self::exceptions::{Exception, all_exceptions, exceptions_of};
 pub use self::guard::{
     Guard, InFlight, MissingKey, Mode, OnPluginError, OnStoreError, record_lifetime,
 };
@@ -24,8 +24,8 @@ pub use self::key_rule::{
     FingerprintRule, KeyRule, OVERLAPS_MAX, OldKeys, OldRuleUse, Overlap, ScopeSource,
 };
 pub use self::policy_set::{
-    MatchedRoute, PolicySet, ResolvedPath, Route, guarded_for_other_method, ignored_variables,
-    longest_record_lifetime,
+    MatchedRoute, PolicySet, ResolvedPath, Route, guarded_after_prefix, guarded_for_other_method,
+    ignored_variables, longest_record_lifetime,
 };
 pub use self::probe::{
     Probe, ProbeAnswer, ProbeHeader, ProbeRule, ProbeRules, ProbeSource, ProbeValue,

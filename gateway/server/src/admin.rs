@@ -16,6 +16,7 @@ mod ledger;
 mod level;
 mod openapi;
 pub(crate) mod port;
+mod problems;
 mod recording;
 mod rejection;
 mod resolve_many;
@@ -149,6 +150,7 @@ async fn metrics(State(gateway): State<Arc<Gateway>>) -> Response {
         unknown: totals.gauges(current.is_complete),
         receipts: level::with_receipts(&gateway, &generation),
         certificates: certificates::gauges(&gateway),
+        problems: problems::current(&gateway, &generation).0,
     };
     let text = gateway.metrics.render(&endpoints, &gauges);
     ([(header::CONTENT_TYPE, OPEN_METRICS)], text).into_response()

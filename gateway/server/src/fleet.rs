@@ -7,6 +7,7 @@ pub(crate) mod leader_lock;
 pub(crate) mod ledger;
 pub(crate) mod membership;
 pub mod moving;
+mod protected_endpoints;
 pub(crate) mod receipts;
 pub(crate) mod resolution;
 pub(crate) mod unknown;
@@ -25,6 +26,7 @@ use self::history::{EarlierKeys, History};
 use self::ledger::Ledger;
 use self::membership::Membership;
 use self::membership::sealing::SealingGate;
+use self::protected_endpoints::SharedEndpoints;
 use self::receipts::ReceiptTrust;
 use self::unknown::UnknownOutcomes;
 
@@ -35,6 +37,7 @@ pub(crate) struct Fleet {
     pub(crate) unknown: Arc<UnknownOutcomes>,
     pub(crate) history: Arc<History>,
     pub(crate) receipts: Arc<ReceiptTrust>,
+    pub(crate) endpoints: Arc<SharedEndpoints>,
     ledger: Arc<Ledger>,
 }
 
@@ -51,7 +54,8 @@ impl Fleet {
         ));
         let history = Arc::new(History::new(handle.clone(), membership.clone(), unknown.clone()));
         let ledger = Arc::new(Ledger::new(Arc::clone(&handle)));
-        Self { handle, membership, unknown, history, receipts, ledger }
+        let endpoints = Arc::new(SharedEndpoints::new(Arc::clone(&handle)));
+        Self { handle, membership, unknown, history, receipts, endpoints, ledger }
     }
 
     /// Reads what the store knows about this start. The error says which keys the policies would lose.
@@ -74,6 +78,7 @@ impl Fleet {
         moving::watch::start(&self.handle.store, Arc::clone(&self.ledger), stop);
         self.ledger.start(stop);
         self.receipts.start(stop).await;
+        self.endpoints.start(stop).await;
         self.unknown.start(stop).await;
     }
 
@@ -83,5 +88,6 @@ impl Fleet {
         drop(timeout(limit, self.membership.leave(is_flushed == Ok(true))).await);
         drop(timeout(limit, self.ledger.flush()).await);
         drop(timeout(limit, self.history.write_policies()).await);
+        drop(timeout(limit, self.endpoints.flush()).await);
     }
 }

@@ -2,9 +2,14 @@
 
 pub(crate) mod access_log;
 pub(crate) mod audit;
+pub(crate) mod clock_watch;
 pub(crate) mod decision;
 pub(crate) mod metrics;
 pub(crate) mod misuse_detector;
+pub(crate) mod path_pattern;
+pub(crate) mod plugin_watch;
+pub(crate) mod protected_endpoints;
 pub(crate) mod protection_watch;
+pub(crate) mod proxy_watch;
 pub(crate) mod recording;
 pub(crate) mod traces;

@@ -76,6 +76,7 @@ use tokio::sync::{oneshot, watch};
 
 pub use self::backup::{BACKUP_MEMO, Backup};
 use self::batch::Edit;
+pub(crate) use self::disk::NEW_STORE;
 use self::disk::{Disk, OpenedDisk, SharedDisk, Sizes};
 pub use self::disk_space::DiskSpace;
 use self::disk_space::SpaceMonitor;

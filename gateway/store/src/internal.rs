@@ -6,6 +6,11 @@ pub use crate::metadata::{MemoKind, names as metadata_names};
 pub use crate::postgres::{PostgresConfig, PostgresStore, TableCreation};
 pub use crate::{__event_methods as event_methods, __forward as forward, __signature as signature};
 
+/// Whether a warning of `Health` only says that this process has created the embedded store.
+pub fn is_new_store_warning(warning: &str) -> bool {
+    warning.ends_with(crate::embedded::NEW_STORE)
+}
+
 /// Implements the named methods of `Store` by calling the same method of another store:
 /// `forward!(self, &*self.inner => peek, health)`.
 #[doc(hidden)]

@@ -40,6 +40,8 @@ impl MemoKind {
             _ if name.starts_with(names::PROBE_LOCK_PREFIX) => Self::Rebuilt,
             // What each caller has been told. Without it, a repeat is a duplicate.
             _ if is_numbered(names::DELIVERIES_PREFIX, 32) => Self::Rebuilt,
+            // Only warnings depend on it.
+            names::PROTECTED_ENDPOINTS => Self::Rebuilt,
             _ => Self::OfRecords,
         }
     }

@@ -110,6 +110,8 @@ async fn a_bad_renewal_is_reported_and_never_replaces_a_valid_certificate() {
         assert_eq!(gateway.metrics().await.sum(FAILING, &[]), 1);
     }
     assert!(command(&gateway, &["status"], &[]).out.contains("renewal failed at"));
+    let problem = [("code", "certificate-renewal-fails")];
+    assert_eq!(gateway.metrics().await.sum("oncegate_problems", &problem), 1);
 
     let renewed = identity(2020..2121);
     authority.install(&renewed);
@@ -117,6 +119,7 @@ async fn a_bad_renewal_is_reported_and_never_replaces_a_valid_certificate() {
     assert!(serves(&gateway, &authority, "api.test", &renewed).await);
     let metrics = gateway.metrics().await;
     assert_eq!(metrics.sum(FAILING, &[]), 0);
+    assert_eq!(metrics.sum("oncegate_problems", &problem), 0);
     // date -ud 2121-01-01 +%s
     assert_eq!(metrics.sum("oncegate_certificate_not_after_timestamp_seconds", &[]), 4_765_132_800);
 }

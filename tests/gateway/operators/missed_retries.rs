@@ -123,20 +123,14 @@ async fn a_counted_key_is_a_retry_only_from_the_same_sender() {
     let token = |user, id: u8| format!("Bearer {}", issuer.token_with(user, json!({ "jti": id })));
     for key in ["1", "2", "order-2027-000003"] {
         for credential in ["a".to_owned(), "b".to_owned(), token("a", 1), token("b", 1)] {
-            for (path, caller) in [(PAYMENTS, "Authorization"), ("/open", "X-Account")] {
-                world
-                    .send(Request::post(path).header(caller, &credential).key(key).json(BODY))
-                    .await;
-            }
+            world.send(payment(key).header("Authorization", credential)).await.is_fresh(201);
         }
     }
-    assert_eq!((world.upstream.runs(), route_warnings(&world.gateway).await), (24, vec![]));
+    assert_eq!(route_warnings(&world.gateway).await, [""; 0]);
 
-    let retry = payment("2").header("Authorization", token("a", 2)).header("X-Retry-Count", "1");
+    let retry = payment("2").header("Authorization", token("a", 2)).header("X-Any-Trace", "1");
     world.send(retry).await.is_fresh(201);
-    world.send(Request::post("/open").header("X-Account", "a").key("2").json(BODY)).await;
-    let expected = ["create-payment ran-twice-other-caller", "rest ran-twice-unguarded"];
-    assert_eq!(route_warnings(&world.gateway).await, expected);
+    assert_eq!(route_warnings(&world.gateway).await, ["create-payment ran-twice-other-caller"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -156,7 +150,7 @@ async fn what_the_policy_allows_and_what_has_not_run_gives_no_warning() {
     let world = start().await;
     let first = world.send(signed_in(PAYMENTS).key(uuid(0))).await;
     world.send(signed_in(PAYMENTS).key(uuid(0))).await.is_replay_of(&first);
-    for (path, status) in [(PAYMENTS, 429), ("/again", 500), ("/a", 404), ("/b", 503)] {
+    for (path, status) in [(PAYMENTS, 429), ("/again", 500), ("/a", 404), ("/b", 502)] {
         world.upstream.next(Reply::status(status));
         run_twice(&world, signed_in(path).key(uuid(1))).await;
     }
@@ -234,7 +228,5 @@ async fn a_derived_key_is_a_retry_only_from_the_same_sender() {
     }
     assert_eq!(route_warnings(&world.gateway).await, [""; 0]);
     world.send(order().header("Authorization", token("a", 2))).await.is_fresh(201);
-    world.send(order().header("X-Account", "a")).await;
-    let expected = ["derived ran-twice-no-caller", "derived ran-twice-other-caller"];
-    assert_eq!(route_warnings(&world.gateway).await, expected);
+    assert_eq!(route_warnings(&world.gateway).await, ["derived ran-twice-other-caller"]);
 }

@@ -6,13 +6,16 @@
 mod activity;
 mod admin;
 mod admin_api;
+mod advice;
 mod credential_files;
 mod fleet;
 mod key_list;
 mod levels;
 mod metrics;
 mod missed_retries;
+mod problems;
 mod protects_nothing;
 mod recording;
 mod status;
 mod telemetry;
+mod unused_keys;

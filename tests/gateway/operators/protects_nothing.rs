@@ -3,11 +3,12 @@
 use oncegate_test_support::issuer::{ISSUER, Issuer};
 use oncegate_test_support::operator::command;
 use oncegate_test_support::policy::{OPERATION, PAYMENTS};
+use oncegate_test_support::upstream::Reply;
 use oncegate_test_support::world::{KEY, payment};
-use oncegate_test_support::{Gateway, Policy, Request, Route, StoreKind, Upstream, World};
+use oncegate_test_support::{Gateway, Policy, Request, Route, Store, StoreKind, Upstream, World};
 use serde_json::json;
 
-use crate::common::route_warnings;
+use crate::common::{current_problem, route_warnings};
 
 /// As the manual gives it.
 const WRITES_MIN: usize = 20;
@@ -47,8 +48,75 @@ async fn the_log_and_status_say_it_once_and_one_protected_write_ends_it() {
     assert_eq!(gateway.log().matches(LOGGED).count(), 1, "{}", gateway.log());
 
     gateway.send(payment(KEY)).await.is_fresh(201);
-    repeat(gateway, WRITES_MIN, &keyless).await;
+    repeat(gateway, WRITES_MIN - 1, &keyless).await;
     assert_eq!(route_warnings(gateway).await, [""; 0]);
+
+    // The count begins at the last protected write.
+    repeat(gateway, 1, &keyless).await;
+    assert_eq!(route_warnings(gateway).await, ["create-payment no-key"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn after_a_restart_only_writes_that_had_keys_count_and_the_log_is_quiet_about_the_others() {
+    for kind in [StoreKind::Embedded, StoreKind::Redis] {
+        let (upstream, store) = (Upstream::start().await, Store::start(kind));
+        let policy = || Policy::with(&upstream).route(forwarding("write", "/{*rest}"));
+        let first = Gateway::start(&store, policy()).await;
+        first.send(Request::post("/orders/17/refunds").key(KEY)).await.is_fresh(201);
+        assert!(first.terminate().await.success());
+
+        let gateway = Gateway::start(&store, policy()).await;
+        repeat(&gateway, 2 * WRITES_MIN, &Request::post("/products/search")).await;
+        assert_eq!(route_warnings(&gateway).await, [""; 0]);
+        assert!(!gateway.log().contains("unprotected"), "{}", gateway.log());
+        repeat(&gateway, WRITES_MIN, &Request::post("/orders/18/refunds")).await;
+        assert_eq!(route_warnings(&gateway).await, ["write no-key"]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_thousand_writes_in_a_row_are_reported_whatever_their_paths() {
+    let policy =
+        |upstream: &Upstream| Policy::with(upstream).route(forwarding("write", "/{*rest}"));
+    let world = World::start(StoreKind::Embedded, policy).await;
+    world.send(Request::post("/users/ana").key(KEY)).await.is_fresh(201);
+    repeat(&world.gateway, 999, &Request::post("/users/ben")).await;
+    assert_eq!(route_warnings(&world.gateway).await, [""; 0]);
+    repeat(&world.gateway, 1, &Request::post("/users/ben")).await;
+    assert_eq!(current_problem(&world.gateway, "no-key").await["severity"], "warning");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn writes_that_the_api_refuses_never_count() {
+    let policy = |upstream: &Upstream| {
+        Policy::with(upstream).route(forwarding(OPERATION, PAYMENTS)).route(everything_else())
+    };
+    let world = World::start(StoreKind::Embedded, policy).await;
+    for status in [301, 401, 404, 502] {
+        world.upstream.always(move |_| Reply::status(status));
+        for (method, path) in [("POST", PAYMENTS), ("PUT", PAYMENTS), ("POST", "/api/v1/payments")]
+        {
+            let request = Request::new(method, path).header("X-Idempotency-Key", KEY);
+            repeat(&world.gateway, WRITES_MIN, &request).await;
+        }
+        assert_eq!(route_warnings(&world.gateway).await, [""; 0], "{status}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tools_that_have_no_keys_do_not_count_beside_one_that_has() {
+    let policy = |upstream: &Upstream| {
+        Policy::with(upstream)
+            .plugin("tools", "builtin:mcp", "{ tools = { pay = { derive = true } } }")
+            .route(forwarding("tools", "/tools").set("key", "[\"tools\"]"))
+    };
+    let world = World::start(StoreKind::Embedded, policy).await;
+    world.upstream.always(|_| Reply::status(200).json(r#"{"jsonrpc":"2.0","id":1,"result":{}}"#));
+    for (name, times) in [("pay", 1), ("search", WRITES_MIN)] {
+        let body = json!({ "jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": { "name": name } });
+        repeat(&world.gateway, times, &Request::post("/tools").json(&body.to_string())).await;
+    }
+    assert_eq!(route_warnings(&world.gateway).await, [""; 0]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

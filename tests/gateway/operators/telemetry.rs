@@ -5,7 +5,9 @@ use oncegate_test_support::operator::keys;
 use oncegate_test_support::policy::{OPERATION, PAYMENTS};
 use oncegate_test_support::wait::until;
 use oncegate_test_support::world::{KEY, payment, payment_of};
-use oncegate_test_support::{Gateway, Policy, Reply, Request, Route, Store, StoreKind, Upstream};
+use oncegate_test_support::{
+    Gateway, Policy, Reply, Request, Route, Store, StoreKind, Upstream, World,
+};
 use serde_json::Value;
 
 /// Waits for this many lines of the access log.
@@ -84,7 +86,7 @@ async fn a_new_key_for_every_attempt_is_counted_as_misuse() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_retry_that_is_signed_anew_is_counted_and_warned_of() {
+async fn a_retry_that_is_signed_anew_is_counted() {
     let upstream = Upstream::start().await;
     let store = Store::start(StoreKind::Embedded);
     let route = Route::guarded(OPERATION, PAYMENTS).scope_header("Authorization");
@@ -101,7 +103,24 @@ async fn a_retry_that_is_signed_anew_is_counted_and_warned_of() {
         let labels = [("operation", OPERATION), ("kind", "new-scope")];
         assert_eq!(gateway.metrics().await.sum("oncegate_key_misuse_total", &labels), count);
     }
-    gateway.until_logged("came again with another credential").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_key_after_a_refusal_and_a_replay_during_an_overlap_are_no_misuse() {
+    let by = |header: &str| Route::guarded(OPERATION, PAYMENTS).scope_header(header);
+    let world =
+        World::start(StoreKind::Embedded, |it| Policy::with(it).route(by("X-Api-Key"))).await;
+    let pay = |key: &str| payment(key).header("X-Api-Key", "ana").header("X-Account", "7");
+    world.upstream.next(Reply::status(402));
+    world.send(pay("declined")).await.is_fresh(402);
+    let first = world.send(pay("accepted")).await;
+
+    let overlap = r#"{ until = "2099-01-01T00:00:00Z", scope = { header = "X-Api-Key" } }"#;
+    let changed = Policy::with(&world.upstream).route(by("X-Account").set("overlap", overlap));
+    world.gateway.reload(changed).await;
+    world.send(pay("accepted")).await.is_replay_of(&first);
+    assert_eq!(world.gateway.metrics().await.sum("oncegate_key_misuse_total", &[]), 0);
+    assert!(!world.gateway.log().contains("credential"), "{}", world.gateway.log());
 }
 
 /// Every span that the collector has received.
@@ -210,4 +229,20 @@ async fn one_setting_adds_the_client_the_host_and_the_path_to_the_access_log() {
         assert!(line.ends_with(end) && !line.contains("secret"), "{line}");
         assert!(!gateway.ask("/decisions").await.text().contains("orders"));
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_repeated_put_and_a_new_request_id_are_no_misuse() {
+    let policy = |upstream: &Upstream| {
+        Policy::with(upstream)
+            .plugin("request-id", "builtin:header-key", "{ header = \"X-Request-Id\" }")
+            .route(Route::guarded("search", "/search").set("key", "[\"request-id\"]"))
+            .route(Route::guarded("profile", "/").set("match", "{ path = \"/profile\" }"))
+    };
+    let world = World::start(StoreKind::Embedded, policy).await;
+    for id in ["a", "b"] {
+        world.send(Request::post("/search").header("X-Request-Id", id)).await.is_fresh(201);
+        world.send(Request::new("PUT", "/profile").key(id)).await.is_fresh(201);
+    }
+    assert_eq!(world.gateway.metrics().await.sum("oncegate_key_misuse_total", &[]), 0);
 }

@@ -4,8 +4,10 @@
 //! with commands of Redis.
 
 mod bad_config;
+mod before_traffic;
 mod check;
 mod editions;
+mod exceptions;
 mod explain;
 mod init;
 mod init_receipts;

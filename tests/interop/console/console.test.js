@@ -167,8 +167,8 @@ step("the upstream dies under many requests and a gateway is killed: the totals 
   assert.deepEqual(new Set(await Promise.all(payouts)), new Set(["broken"]));
   world.payments.isHolding = false;
 
-  await see(page, /^1,200 unknown outcomes\.$/);
-  await see(page, /The first expires in 1 h 5\d min/);
+  await see(page, /1200 outcomes are unknown\./);
+  await see(page, /The first expires at \d{4}-.*; a retry can then run again/);
   await see(page, "1 gateway went silent.");
   await look(page, "bad-day");
   await go(page, "Unknown");
@@ -445,14 +445,14 @@ step("a route that protects nothing, and one that has fallen back, say why", asy
   await see(page, "no route with this");
 });
 
-step("a removed guard, a change that waits and a retry that got through are named", async (t) => {
+step("a removed guard, a change that waits and an unused key are named", async (t) => {
   const open = (path) => `[[route]]\noperation = "open"\nmatch = { path = "${path}" }\nupstream = "orders"\n`;
   const page = await signedIn(t);
   await see(page, "add-tip: POST /v1/tips is no longer guarded");
   first.write({ more: open("/v2/{*rest}") });
   await until("the route is there", async () => (await first.get("routes?operation=open")).routes.length);
-  for (const key of ["order-1", "order-1"]) await first.send("/v2/orders", key);
-  await see(page, /open: 1 retry reached the API again, .* POST \/v2\/orders with Idempotency-Key/);
+  for (const key of ["order-1", "order-2"]) await first.send("/v2/orders", key);
+  await see(page, /open: 2 writes had a key or signature and ran unprotected, .* POST \/v2\/orders with Idempotency-Key/);
   first.write({ more: open("/v1/tips") });
   await page.getByRole("link", { name: "See which" }).click();
   await see(page, "would lose its guard");

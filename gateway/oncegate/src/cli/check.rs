@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::SystemTime;
 
 use clap::Args;
+use oncegate_config::files::read_consistently;
 use oncegate_config::terminal::output;
 use oncegate_config::time::format_duration;
 use oncegate_policy::process::Settings;
@@ -14,7 +15,7 @@ use oncegate_server::internal::{Generation, epoch};
 
 use super::failure::Failure;
 use super::load::{DEFAULT_FILE, load_all};
-use super::{against, forwarded_keys, openapi, promise};
+use super::{against, before_traffic, forwarded_keys, openapi, promise};
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
@@ -78,6 +79,15 @@ pub(super) async fn run(check: Check) -> Result<(), Failure> {
         }
     }
     for warning in promise::warnings(policy) {
+        writeln!(out, "warning: {warning}")?;
+    }
+    let texts = read_consistently(&check.config);
+    let texts = texts.iter().filter_map(|(file, text)| Some((file, text.as_ref().ok()?)));
+    // Not a warning either, because a script that checks what `init` has written may fail on one.
+    for example in texts.flat_map(|(file, text)| before_traffic::examples(file, text)) {
+        writeln!(out, "note: {example}")?;
+    }
+    for warning in before_traffic::probes(policy) {
         writeln!(out, "warning: {warning}")?;
     }
     for warning in &policy.warnings {

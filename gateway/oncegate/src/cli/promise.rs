@@ -2,7 +2,7 @@
 
 use oncegate_policy::definitions::KeyKind;
 use oncegate_policy::matching::Segment;
-use oncegate_policy::routes::{Exception, Mode, PolicySet, Route};
+use oncegate_policy::routes::{Exception, Mode, PolicySet, Route, exceptions_of};
 
 const AT_MOST_ONCE: &str = "at most once";
 const EXACTLY_ONCE: &str = "exactly once";
@@ -90,7 +90,7 @@ pub(super) fn warnings(policy: &PolicySet) -> Vec<String> {
 
 /// The settings that let a request of this route run twice. A receipt also protects while the store is away.
 pub(super) fn exceptions(policy: &PolicySet, route: &Route) -> Vec<Exception> {
-    let mut all = route.exceptions();
+    let mut all = exceptions_of(policy, route);
     if route.has_receipts() && !has_content_keys(policy, route) {
         all.retain(|exception| !exception.setting.starts_with("on_store_error"));
     }

@@ -15,6 +15,7 @@ use serde_json::Value;
 
 use super::admin_client::{AdminClient, Received, operator_name, or_dash};
 use super::failure::Failure;
+use super::problem_line;
 
 #[derive(Args)]
 pub(super) struct AuditedCall {
@@ -98,14 +99,21 @@ fn print(
     if let Some(found) = &store.at_start {
         writeln!(out, "             at this gateway's start it was {found}")?;
     }
-    for warning in &store.warnings {
+    // A gateway before 0.6.0 has no `problems`. And a new store is a problem only at first.
+    let is_unlisted = |text: &&String| !status.problems.iter().any(|it| it.evidence == **text);
+    for warning in store.warnings.iter().filter(is_unlisted) {
         writeln!(out, "             {warning}")?;
     }
-    for warning in &status.warnings {
-        writeln!(out, "warning      {warning}")?;
+    for problem in &status.problems {
+        problem_line::print(out, problem)?;
     }
-    for RouteWarning { operation, detail, .. } in &status.route_warnings {
-        writeln!(out, "warning      {operation}: {detail}")?;
+    if status.problems.is_empty() {
+        for warning in &status.warnings {
+            writeln!(out, "warning      {warning}")?;
+        }
+        for RouteWarning { operation, detail, .. } in &status.route_warnings {
+            writeln!(out, "warning      {operation}: {detail}")?;
+        }
     }
     if status.draining {
         writeln!(out, "draining     yes")?;

@@ -37,6 +37,10 @@ const WITHOUT_EFFECT_ON_KEYS: &[&str] = &[
     "refusal_codes",
 ];
 
+/// The headers to which a proxy or an SDK gives a new id for each call, also for an equal one.
+const CALL_ID_HEADERS: &[&str] =
+    &["x-request-id", "amz-sdk-invocation-id", "aws-sdk-invocation-id"];
+
 /// The properties of one plugin with one configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -71,6 +75,14 @@ pub struct PluginProperties {
     pub signature_style: Option<String>,
     /// A request in which it finds a key, if there is one that changes nothing in an application.
     pub test_request: Option<TestRequest>,
+    /// Whether the body says what is called, so that calls with and without keys share one path.
+    pub has_calls_in_body: bool,
+    /// Whether each call gets a new key by design, so that equal requests with two keys are no mistake.
+    pub has_key_per_call: bool,
+    /// Whether a tool's error frees the key of a call that has no key of its own.
+    pub retries_tool_errors: bool,
+    /// Whether several guarded calls in a batch have one key.
+    pub guards_whole_batches: bool,
 }
 
 /// What a key stands for.
@@ -131,6 +143,10 @@ impl PluginProperties {
         redelivery: None,
         signature_style: None,
         test_request: None,
+        has_calls_in_body: false,
+        has_key_per_call: false,
+        retries_tool_errors: false,
+        guards_whole_batches: false,
     };
 
     /// This parses the configuration. For a request, use `PolicySet::properties_of`.
@@ -169,6 +185,7 @@ impl PluginProperties {
                 // The key of `@idempotent(key: "…")`.
                 id_prefix: Some(&["graphql", "directive"]),
                 test_request: Some(TestRequest::Mutation),
+                has_calls_in_body: true,
                 ..common
             },
             "header-key" => {
@@ -180,6 +197,9 @@ impl PluginProperties {
                     reads_headers_alone: !config.names_path_parameter(),
                     may_narrow_scope: common.may_narrow_scope || config.has_parts("optional_scope"),
                     optional_scope: optional_scope(&config),
+                    has_key_per_call: CALL_ID_HEADERS
+                        .iter()
+                        .any(|it| it.eq_ignore_ascii_case(header)),
                     redelivery: is_of_webhook.then_some(Redelivery::Automatic),
                     test_request: Some(TestRequest::KeyHeader(header.to_owned())),
                     ..common
@@ -188,6 +208,9 @@ impl PluginProperties {
             // Without `derive = true`, the only derived key is that of a batch, which is made of the client's keys.
             "json-rpc" | "mcp" => Self {
                 derived_keys: if config.derives_calls() { KeyKind::Content } else { KeyKind::Id },
+                has_calls_in_body: true,
+                retries_tool_errors: config.is_true("retry_tool_errors"),
+                guards_whole_batches: config.text("batches") == Some("whole"),
                 ..common
             },
             "jwt-subject" => Self { may_derive: false, may_narrow_scope: true, ..common },

@@ -22,6 +22,17 @@ pub const RECIPES: &[Recipe] = include!(concat!(env!("OUT_DIR"), "/recipes.rs"))
 /// The comment of a `scope` that only the operator can choose. Any other scope is a good default.
 const ASKS_FOR_CALLER: &str = "# whose key it is";
 
+/// Begins the comment of a line whose value the operator has to replace.
+const EXAMPLE: &str = "# an example:";
+
+/// The lines of a policy that are still the example of a recipe, each with its number. An operator who really means
+/// that value removes the comment.
+pub fn example_lines(policy: &str) -> impl Iterator<Item = (usize, &str)> {
+    let is_of_recipe = |line: &str| RECIPES.iter().any(|it| it.text.lines().any(|own| own == line));
+    let lines = (1..).zip(policy.lines().map(str::trim));
+    lines.filter(move |(_, line)| line.contains(EXAMPLE) && is_of_recipe(line))
+}
+
 impl Recipe {
     pub(super) fn named(name: &str) -> Option<&'static Self> {
         RECIPES.iter().find(|recipe| recipe.name == name)

@@ -1,11 +1,15 @@
 //! The settings that make an exception to the guarantee that each key runs at most once.
+//!
+//! These two tables are the only list. `check`, `explain` and the admin API print from them, and a test compares
+//! them with `docs/guarantees.md` and with all settings.
 
 use oncegate_core::OnUnknown;
 
+use crate::definitions::plugin_properties::PluginProperties;
 use crate::responses::settle::Meaning;
-use crate::routes::guard::{MissingKey, Mode, OnPluginError, OnStoreError};
+use crate::routes::guard::{Guard, MissingKey, Mode, OnPluginError, OnStoreError};
 use crate::routes::key_rule::Overlap;
-use crate::routes::policy_set::Route;
+use crate::routes::policy_set::{PolicySet, Route};
 
 /// Statuses that an upstream may also return after it has executed the operation.
 pub(crate) const FAILURE_AFTER_EXECUTION: [u16; 3] = [500, 502, 504];
@@ -19,65 +23,122 @@ pub struct Exception {
     pub effect: &'static str,
 }
 
+/// An exception, and the test for whether it applies.
+struct Rule<Test>(Exception, Test);
+
+type RouteRule = Rule<fn(&Route, &Guard) -> bool>;
+type PluginRule = Rule<fn(&PluginProperties) -> bool>;
+
+const fn exception(setting: &'static str, effect: &'static str) -> Exception {
+    Exception { setting, effect }
+}
+
+const OF_ROUTES: &[RouteRule] = &[
+    Rule(exception(r#"mode = "shadow""#, "every request runs"), |_, guard| {
+        guard.mode == Mode::Shadow
+    }),
+    Rule(
+        exception(r#"missing_key = "forward""#, "a request without a key runs each time"),
+        |_, guard| guard.missing_key == MissingKey::Forward,
+    ),
+    Rule(
+        exception(r#"missing_scope = "forward""#, "a request without its scope runs each time"),
+        |_, guard| guard.missing_scope == Some(MissingKey::Forward),
+    ),
+    Rule(
+        exception(
+            "only_forms = true",
+            "a request that is no form, or comes from a script, runs each time",
+        ),
+        |_, guard| guard.only_forms,
+    ),
+    Rule(
+        exception(
+            "only_consecutive = true",
+            "a retry with a derived key runs again if its caller has sent another write in between",
+        ),
+        |_, guard| guard.only_consecutive,
+    ),
+    Rule(
+        exception(r#"on_unknown = "retry""#, "a retry after an unknown outcome runs again"),
+        |_, guard| guard.on_unknown == OnUnknown::Retry,
+    ),
+    Rule(
+        exception(
+            r#"on_store_error = "forward""#,
+            "every request runs while the store is unavailable",
+        ),
+        |_, guard| guard.on_store_error == OnStoreError::Forward,
+    ),
+    Rule(
+        exception(
+            r#"on_plugin_error = "forward""#,
+            "a request runs each time that its plugin fails",
+        ),
+        |_, guard| guard.on_plugin_error == OnPluginError::Forward,
+    ),
+    Rule(
+        exception(
+            r#"on_plugin_error = "next""#,
+            "a retry gets another key if a plugin fails for only one of the attempts",
+        ),
+        |_, guard| guard.on_plugin_error == OnPluginError::Next,
+    ),
+    Rule(
+        exception(r#"overlap = "none""#, "a retry from before a change of keys runs again"),
+        |_, guard| matches!(guard.overlap, Overlap::Forget),
+    ),
+    Rule(
+        exception("settle.release", "a retry after a released 500, 502 or 504 runs again"),
+        |_, guard| {
+            let mut statuses = FAILURE_AFTER_EXECUTION.into_iter();
+            statuses.any(|status| guard.settle.meaning(status) == Meaning::Release)
+        },
+    ),
+    Rule(
+        exception(
+            "trust_refused_stream = true",
+            "a request runs again if the upstream executes it and then refuses its stream",
+        ),
+        |route, _| route.upstream.trust_refused_stream,
+    ),
+];
+
+const OF_PLUGINS: &[PluginRule] = &[
+    Rule(
+        exception(
+            "retry_tool_errors = true",
+            "a tool call without a key of its own runs again after a result with `isError`",
+        ),
+        |plugin| plugin.retries_tool_errors,
+    ),
+    Rule(
+        exception(
+            r#"batches = "whole""#,
+            "a call runs again if its retry comes alone or in another batch",
+        ),
+        |plugin| plugin.guards_whole_batches,
+    ),
+];
+
+/// Every setting that allows a second execution.
+pub fn all_exceptions() -> impl Iterator<Item = Exception> {
+    OF_ROUTES.iter().map(|rule| rule.0).chain(OF_PLUGINS.iter().map(|rule| rule.0))
+}
+
+/// The settings of a guarded route and of its plugins that allow a second execution.
+pub fn exceptions_of(policy: &PolicySet, route: &Route) -> Vec<Exception> {
+    let plugins = || route.guard.iter().flat_map(|guard| &guard.plugins);
+    let is_set = |rule: &&PluginRule| plugins().any(|name| rule.1(policy.properties_of(name)));
+    let mut all = route.exceptions();
+    all.extend(OF_PLUGINS.iter().filter(is_set).map(|rule| rule.0));
+    all
+}
+
 impl Route {
-    /// The settings of a guarded route that allow a second execution.
+    /// The settings of a guarded route that allow a second execution, without those of its plugins.
     pub fn exceptions(&self) -> Vec<Exception> {
         let Some(guard) = &self.guard else { return Vec::new() };
-        let is_released = |status: &u16| guard.settle.meaning(*status) == Meaning::Release;
-        let all = [
-            (guard.mode == Mode::Shadow, r#"mode = "shadow""#, "every request runs"),
-            (
-                guard.missing_key == MissingKey::Forward,
-                r#"missing_key = "forward""#,
-                "a request without a key runs each time",
-            ),
-            (
-                guard.missing_scope == Some(MissingKey::Forward),
-                r#"missing_scope = "forward""#,
-                "a request without its scope runs each time",
-            ),
-            (
-                guard.only_forms,
-                "only_forms = true",
-                "a request that is no form, or comes from a script, runs each time",
-            ),
-            (
-                guard.on_unknown == OnUnknown::Retry,
-                r#"on_unknown = "retry""#,
-                "a retry after an unknown outcome runs again",
-            ),
-            (
-                guard.on_store_error == OnStoreError::Forward,
-                r#"on_store_error = "forward""#,
-                "every request runs while the store is unavailable",
-            ),
-            (
-                guard.on_plugin_error == OnPluginError::Forward,
-                r#"on_plugin_error = "forward""#,
-                "a request runs each time that its plugin fails",
-            ),
-            (
-                guard.on_plugin_error == OnPluginError::Next,
-                r#"on_plugin_error = "next""#,
-                "a retry gets another key if a plugin fails for only one of the attempts",
-            ),
-            (
-                matches!(guard.overlap, Overlap::Forget),
-                r#"overlap = "none""#,
-                "a retry from before a change of keys runs again",
-            ),
-            (
-                FAILURE_AFTER_EXECUTION.iter().any(is_released),
-                "settle.release",
-                "a retry after a released 500, 502 or 504 runs again",
-            ),
-            (
-                self.upstream.trust_refused_stream,
-                "trust_refused_stream = true",
-                "a request runs again if the upstream executes it and then refuses its stream",
-            ),
-        ];
-        let set = all.into_iter().filter(|(is_set, ..)| *is_set);
-        set.map(|(_, setting, effect)| Exception { setting, effect }).collect()
+        OF_ROUTES.iter().filter(|rule| rule.1(self, guard)).map(|rule| rule.0).collect()
     }
 }

@@ -18,6 +18,7 @@ use crate::definitions::tenant::TenantField;
 use crate::definitions::upstream::Upstream;
 use crate::matching::matcher::RouteMatch;
 use crate::matching::path::AmbiguousPaths;
+use crate::matching::pattern::Segment;
 use crate::responses::contract::Contract;
 use crate::responses::problem_form::ProblemForm;
 use crate::routes::guard::{Guard, Mode, record_lifetime};
@@ -247,9 +248,26 @@ pub fn guarded_for_other_method<'a>(
     host: &str,
     method: &str,
     path: &str,
-) -> Option<&'a Route> {
+) -> Option<&'a Arc<Route>> {
     let others = ["POST", "PUT", "PATCH", "DELETE"].into_iter().filter(|other| *other != method);
     let mut routes = others
         .filter_map(|other| policy.routes.get(policy.router.matcher.find(host, other, path)?));
-    routes.find(|route| route.guard.is_some()).map(|route| &**route)
+    routes.find(|route| route.guard.is_some())
+}
+
+/// The guarded route that would take this request without the first one or two segments of its path, and the
+/// length of that prefix. A route that begins with a parameter or a wildcard fits any path, and does not count.
+pub fn guarded_after_prefix<'a>(
+    policy: &'a PolicySet,
+    host: &str,
+    method: &str,
+    path: &str,
+) -> Option<(&'a Arc<Route>, usize)> {
+    const PREFIX_SEGMENTS_MAX: usize = 2;
+    path.match_indices('/').skip(1).take(PREFIX_SEGMENTS_MAX).find_map(|(at, _)| {
+        let route = policy.routes.get(policy.router.matcher.find(host, method, &path[at..])?)?;
+        let first = route.matcher.path.segments().first();
+        let is_named = matches!(first, Some(Segment::Literal(name)) if !name.is_empty());
+        (is_named && route.guard.is_some()).then_some((route, at))
+    })
 }

@@ -17,8 +17,8 @@ use oncegate_policy::responses::{
     ClientStreams, OnDisconnect, ProblemForm, SettleTable, StreamedAnswers,
 };
 use oncegate_policy::routes::{
-    Guard, InFlight, MissingKey, OldKeys, OnPluginError, OnStoreError, Overlap, Probe, ProbeAnswer,
-    Route, ScopeFallback,
+    Guard, InFlight, MissingKey, OldKeys, OnPluginError, OnStoreError, Overlap, PolicySet, Probe,
+    ProbeAnswer, Route, ScopeFallback, exceptions_of,
 };
 
 use super::level;
@@ -50,12 +50,12 @@ pub(super) async fn list(
         .routes
         .iter()
         .filter(|route| operation.as_deref().is_none_or(|name| name == route.operation.as_str()))
-        .map(|route| route_settings(&gateway, route))
+        .map(|route| route_settings(&gateway, &generation.policy, route))
         .collect();
     Ok(SortedJson(api::Routes { routes }))
 }
 
-fn route_settings(gateway: &Gateway, route: &Route) -> api::RouteSettings {
+fn route_settings(gateway: &Gateway, policy: &PolicySet, route: &Route) -> api::RouteSettings {
     let Route {
         operation,
         matcher,
@@ -85,10 +85,11 @@ fn route_settings(gateway: &Gateway, route: &Route) -> api::RouteSettings {
         should_retry: contract.should_retry.as_ref().map(ToString::to_string),
         repeatability: contract.repeatability,
     });
-    let exceptions = route.exceptions().into_iter().map(|exception| api::RouteException {
-        setting: exception.setting.to_owned(),
-        effect: exception.effect.to_owned(),
-    });
+    let exceptions =
+        exceptions_of(policy, route).into_iter().map(|exception| api::RouteException {
+            setting: exception.setting.to_owned(),
+            effect: exception.effect.to_owned(),
+        });
     api::RouteSettings {
         operation: operation.as_str().to_owned(),
         matcher: matcher.to_string(),

@@ -12,10 +12,10 @@ use oncegate_policy::routes::{Route, ignored_variables};
 use serde_json::json;
 use tokio::sync::oneshot;
 
-use super::level;
 use super::rejection::{Rejection, read};
 use super::sorted_json::SortedJson;
 use super::values::{mode_name, time};
+use super::{level, problems};
 use crate::exchange::gateway::{Gateway, ReloadReport};
 use crate::rules::epoch;
 use crate::rules::generation::Generation;
@@ -39,6 +39,7 @@ pub(super) async fn show(State(gateway): State<Arc<Gateway>>) -> SortedJson<api:
     let mut setup_warnings = gateway.credential_files.problems();
     setup_warnings.extend(ignored_variables(&generation.policy));
     setup_warnings.extend(gateway.store_warning.clone());
+    let (problems, route_warnings) = problems::current(&gateway, &generation);
     SortedJson(api::Status {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         process: Some(api::Process { id: std::process::id(), since: time(process::started()) }),
@@ -54,7 +55,8 @@ pub(super) async fn show(State(gateway): State<Arc<Gateway>>) -> SortedJson<api:
             warnings,
         },
         warnings: setup_warnings,
-        route_warnings: level::warnings(&gateway, &generation),
+        problems,
+        route_warnings,
         certificates: super::certificates::status(&gateway),
         last_reload: gateway.last_reload().as_ref().map(reload_of),
         routes: routes.collect(),

@@ -7,6 +7,7 @@ use axum::extract::State;
 use oncegate_admin_api::internal as api;
 use oncegate_core::{Identity, Timestamp, UnknownReason, unhex};
 
+use super::problems;
 use super::rejection::{Rejection, failed};
 use super::sorted_json::SortedJson;
 use super::values::timestamp;
@@ -23,7 +24,9 @@ pub(super) async fn show(
     let current = gateway.fleet.unknown.current().await.map_err(failed)?;
     let generation = gateway.generation.load();
     let names = Operations::of(&generation.policy);
-    let Totals { all, groups } = Totals::of(current.entries(), &names);
+    let totals = Totals::of(current.entries(), &names);
+    let problems = problems::proxies(&gateway, &totals);
+    let Totals { all, groups } = totals;
     let entry = |entry: Entry| api::UnknownEntry {
         identity: entry.identity.to_hex(),
         operation: names.name(&entry).map(str::to_owned),
@@ -46,6 +49,7 @@ pub(super) async fn show(
         oldest: all.oldest.map(entry),
         first_to_expire: all.first_to_expire.map(entry),
         groups: groups.collect(),
+        problems,
     }))
 }
 

@@ -15,6 +15,7 @@ use crate::base::pass_reason::PassReason;
 use crate::base::problem::Problem;
 use crate::rules::auth::identification::{Denial, Unidentified, is_sent};
 use crate::rules::auth::{Authenticated, Authenticator};
+use crate::telemetry::metrics::Miss;
 
 /// The authenticated caller.
 #[derive(Clone, Debug, Default)]
@@ -133,15 +134,21 @@ fn refuse(context: &Context, problem: &Problem) -> Exit {
 
 /// With a mistyped issuer or secret, a route refuses every write.
 pub(super) fn count_refusal(context: &Context, problem: &Problem) {
-    if let Some(metrics) = context.telemetry.metrics() {
-        if let Problem::Unauthenticated { why, .. } = problem {
-            metrics.authentication_failed(why);
-        } else if matches!(problem, Problem::Forbidden) {
-            metrics.authentication_failed("The identity service answers 403.");
-        } else if matches!(problem, Problem::AuthUnavailable) {
-            metrics
-                .authentication_failed("The credential cannot be checked, and the log says why.");
+    let why = if let Problem::Unauthenticated { why, .. } = problem {
+        why
+    } else if matches!(problem, Problem::Forbidden) {
+        "The identity service answers 403."
+    } else if matches!(problem, Problem::AuthUnavailable) {
+        "The credential cannot be checked, and the log says why."
+    } else {
+        return;
+    };
+    if let Some((metrics, endpoint)) = context.telemetry.metrics().zip(context.telemetry.endpoint())
+    {
+        if let Some(mut latest) = metrics.missed.auth_failure.try_lock() {
+            *latest = why;
         }
+        context.gateway.write_missed(context.operation(), endpoint, Miss::NotAuthenticated);
     }
 }
 

@@ -116,7 +116,7 @@ fn prepare_request(keyed: &mut Keyed, fence: Option<u64>) {
     keyed.buffered.take_headers();
     let takes_key = keyed.takes_key();
     let Buffered { context, parts, view, .. } = &mut keyed.buffered;
-    keyed.watched = ProtectedWrite::of(context, parts, &view.body, &keyed.plan);
+    keyed.watched = Some(ProtectedWrite::of(context, parts, &view.body, &keyed.plan));
     // The route step has removed the other hop-by-hop headers.
     parts.headers.remove(header::EXPECT);
     context.protocol().strip_deadline(context.guard(), &mut parts.headers);

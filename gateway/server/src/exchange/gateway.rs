@@ -36,10 +36,14 @@ use crate::rules::generation::Generation;
 use crate::rules::kept_guards::KeptGuards;
 use crate::telemetry::access_log::{AccessLog, LoggedRequest};
 use crate::telemetry::audit::Audit;
+use crate::telemetry::clock_watch::ClockWatch;
 use crate::telemetry::decision::{Decision, DecisionLog};
-use crate::telemetry::metrics::Metrics;
+use crate::telemetry::metrics::{Metrics, Miss};
 use crate::telemetry::misuse_detector::MisuseDetector;
-use crate::telemetry::protection_watch::ProtectionWatch;
+use crate::telemetry::plugin_watch::PluginWatch;
+use crate::telemetry::protected_endpoints::Endpoint;
+use crate::telemetry::protection_watch::{ProtectionWatch, is_expected};
+use crate::telemetry::proxy_watch::ProxyWatch;
 use crate::telemetry::recording::Recordings;
 use crate::telemetry::traces::Traces;
 
@@ -72,6 +76,9 @@ pub(crate) struct Gateway {
     pub(crate) misuse_detector: MisuseDetector,
     /// Finds routes that protect nothing.
     pub(crate) protection_watch: ProtectionWatch,
+    pub(crate) plugin_watch: PluginWatch,
+    pub(crate) proxy_watch: ProxyWatch,
+    pub(crate) clock_watch: ClockWatch,
     /// The origins that the upstreams allow.
     pub(crate) cors_cache: CorsCache,
     /// The span exporter, if one is configured.
@@ -167,6 +174,9 @@ impl Gateway {
             upstream,
             misuse_detector: MisuseDetector::default(),
             protection_watch: ProtectionWatch::default(),
+            plugin_watch: PluginWatch::default(),
+            proxy_watch: ProxyWatch::default(),
+            clock_watch: ClockWatch::default(),
             cors_cache: CorsCache::default(),
             traces: None,
             decisions: DecisionLog::default(),
@@ -230,9 +240,16 @@ impl Gateway {
         self.tls.load().as_deref().map(certificates).unwrap_or_default()
     }
 
+    /// Counts a write that the guarded route of this operation has not protected.
+    pub(crate) fn write_missed(&self, operation: &Operation, endpoint: Endpoint, why: Miss) {
+        let is_expected = is_expected(&self.fleet.endpoints.known, operation, endpoint, why);
+        self.metrics.operation(operation.as_str()).missed.add(why, is_expected);
+    }
+
     /// Counts and logs the failure of a plugin.
     pub(crate) fn plugin_failed(&self, operation: &Operation, name: &str, error: &DeriveError) {
         self.metrics.plugin_failed(name, error.code());
+        self.plugin_watch.failed(&self.generation.load(), name, error.code());
         tracing::warn!(
             plugin = %name,
             %operation,

@@ -207,11 +207,10 @@ pub(crate) async fn unprotected_stream(mut request: Unguarded, why: PassReason) 
     reply.with_outcome(Outcome::Unprotected)
 }
 
-/// Counts every such request, but limits the log rate: during an outage all requests come here.
+/// Counts every such request. Only a failure is logged, at a limited rate: during an outage all requests come here.
 pub(super) fn report_unprotected(context: &Context, why: PassReason) {
     context.gateway.metrics.sent_unprotected(context.operation().as_str(), why.as_str());
-    // A plugin bypasses what needs no protection, such as a query.
-    if why == PassReason::Bypass {
+    if !matches!(why, PassReason::StoreError | PassReason::PluginError) {
         return;
     }
     static LAST_LOG: Mutex<Option<(Instant, u64)>> = Mutex::new(None);

@@ -100,7 +100,7 @@ async fn after_execution(keyed: &Keyed, claims: &[ClaimedRecord], ended: Ended<'
         return;
     }
     if let Some(write) = &keyed.watched {
-        write.ended(&keyed.buffered.context, &keyed.buffered.parts, head);
+        write.ended(&keyed.buffered.context, &keyed.buffered.parts, &keyed.plan, head);
     }
     let Some(first) = claims.first() else { return };
     // A final response without a client was noted before it was stored. See `keep_undelivered`.

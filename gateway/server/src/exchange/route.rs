@@ -25,6 +25,7 @@ use super::request::telemetry::Telemetry;
 use crate::base::headers;
 use crate::base::problem::Problem;
 use crate::telemetry::metrics::Miss;
+use crate::telemetry::protected_endpoints::Endpoint;
 
 /// The result of the route step.
 pub(crate) enum Routing {
@@ -61,12 +62,8 @@ pub(super) fn route(
     let host_name = host.as_deref().unwrap_or("");
     let generation = gateway.generation_for(host_name, parts.method.as_str(), parts.uri.path());
     let found = target::find_route(&generation.policy, host_name, &mut parts);
-    if let Ok(matched) = &found {
-        let route = matched.as_ref().map(|matched| &**matched.route);
-        // An unguarded route that lists its methods shows that the operator has thought of them.
-        if route.is_none_or(|route| route.guard.is_none() && route.matcher.methods.is_empty()) {
-            count_unlisted_method(&gateway, &generation.policy, host.as_deref(), &parts);
-        }
+    if matches!(found, Ok(None)) {
+        count_unlisted_method(&gateway, &generation.policy, host_name, &parts);
     }
     let (route, params) = match found.and_then(|matched| matched.ok_or(Problem::NoRoute)) {
         Ok(matched) => (Arc::clone(matched.route), matched.params),
@@ -86,6 +83,8 @@ pub(super) fn route(
     if let Some(problem) = head::refusal_for_guarded(&parts) {
         return Routing::Refused(context.problem(&problem));
     }
+    let path = target::filed_path(&parts);
+    telemetry.set_endpoint(Endpoint::of(context.operation(), parts.method.as_str(), path));
     // A client sees nothing of an answer before it is stored, so 1xx responses are not forwarded.
     parts.extensions.remove::<Interim>();
     // Strip before deriving: a header that does not go upstream must not affect the key or scope.
@@ -93,20 +92,21 @@ pub(super) fn route(
     Routing::Guarded(Routed { context, parts: Box::new(parts), params, body })
 }
 
-/// Counts a write for the guarded route that would have taken it with another method.
+/// Counts a write that no route takes, for the guarded route that would have taken it with another method.
 fn count_unlisted_method(
     gateway: &Gateway,
     policy: &PolicySet,
-    host: Option<&str>,
+    host: &str,
     parts: &http::request::Parts,
 ) {
     let method = parts.method.as_str();
     if SAFE_METHODS.contains(&method) || OTHER_SAFE_METHODS.contains(&method) {
         return;
     }
-    let (host, path) = (host.unwrap_or(""), target::filed_path(parts));
+    let path = target::filed_path(parts);
     if let Some(route) = guarded_for_other_method(policy, host, method, path) {
-        gateway.metrics.operation(route.operation.as_str()).write_missed(Miss::UnlistedMethod);
+        let endpoint = Endpoint::of(&route.operation, method, path);
+        gateway.write_missed(&route.operation, endpoint, Miss::UnlistedMethod);
     }
 }
 

@@ -9,6 +9,7 @@ mod endpoints;
 mod labelled;
 mod latency;
 mod operation;
+mod problems;
 pub(crate) mod process;
 mod protection;
 mod reading;
@@ -20,6 +21,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use http::request::Parts;
+use oncegate_admin_api::internal::CurrentProblem;
 use oncegate_http::listener::{ConnectionMetrics, Refusals};
 use oncegate_http::upstream::EndpointState;
 use oncegate_policy::routes::Route;
@@ -35,8 +37,8 @@ use self::labelled::{PREFIX, Registered};
 pub(crate) use self::latency::Latency;
 use self::latency::RequestLatency;
 use self::operation::{ByName, CounterFamilies, Seconds, StepDuration};
-pub(crate) use self::operation::{KeyMisuse, Miss, OperationMetrics, TimedStep};
-pub(crate) use self::protection::Writes;
+pub(crate) use self::operation::{KeyMisuse, OperationMetrics, TimedStep};
+pub(crate) use self::protection::{Miss, MissedWrites};
 pub(crate) use self::reading::{Distribution, Requests};
 pub(crate) use self::unknown::UnknownGauges;
 
@@ -98,6 +100,7 @@ pub(crate) struct Gauges<'a> {
     /// The operations with receipts, and whether these are distrusted.
     pub(crate) receipts: Vec<(&'a str, bool)>,
     pub(crate) certificates: Vec<certificates::CertificateGauges>,
+    pub(crate) problems: Vec<CurrentProblem>,
 }
 
 macro_rules! metrics {
@@ -193,9 +196,11 @@ impl Metrics {
         let (endpoints, process) = (endpoints::registry(endpoints), process::registry());
         let unknown = unknown::registry(&gauges.unknown);
         let receipts = receipts::registry(&gauges.receipts);
+        let problems = problems::registry(&gauges.problems, NO_OPERATION);
         let certificates = certificates::registry(&gauges.certificates);
         let mut registries =
-            [&self.registry, &endpoints, &unknown, &receipts, &certificates, &process].into_iter();
+            [&self.registry, &endpoints, &unknown, &receipts, &certificates, &problems, &process]
+                .into_iter();
         let written = registries.try_for_each(|registry| encode_registry(&mut text, registry));
         match written.and_then(|()| encode_eof(&mut text)) {
             Ok(()) => text,
@@ -206,6 +211,11 @@ impl Metrics {
 
     pub(crate) fn operation(&self, name: &str) -> Arc<OperationMetrics> {
         self.operations.with(name, || OperationMetrics::new(self, name), Arc::clone)
+    }
+
+    /// Visits the missed writes of each operation that has had a request.
+    pub(crate) fn each_missed(&self, mut visit: impl FnMut(&str, &MissedWrites)) {
+        self.operations.each(|operation| visit(&operation.name, &operation.missed));
     }
 
     /// The totals of all operations, named `OPERATION/COUNTER`.
@@ -291,7 +301,6 @@ impl OperationMetrics {
             again: Default::default(),
             misuse: Default::default(),
             resends: OnceLock::new(),
-            auth_failure: Default::default(),
             missed: Default::default(),
         }
     }
@@ -299,6 +308,8 @@ impl OperationMetrics {
 
 #[cfg(test)]
 mod tests {
+    use oncegate_admin_api::internal::Severity;
+
     use super::*;
 
     #[test]
@@ -339,12 +350,13 @@ mod tests {
             connecting: Duration::ZERO,
         };
         let unknown = UnknownGauges { groups: vec![(["-"; 2], 1)], ..UnknownGauges::default() };
+        let problems = vec![CurrentProblem::new(Severity::Notice, "-", "", "")];
         let certificates = vec![certificates::CertificateGauges {
             file: "-".to_owned(),
             validity: Some((std::time::UNIX_EPOCH, std::time::UNIX_EPOCH)),
             has_failed: false,
         }];
-        let gauges = Gauges { unknown, receipts: vec![("-", false)], certificates };
+        let gauges = Gauges { unknown, receipts: vec![("-", false)], certificates, problems };
         let rendered = metrics.render(&[endpoint], &gauges);
         let types = rendered.lines().filter_map(|line| line.strip_prefix("# TYPE "));
         let mut exported: Vec<String> = types

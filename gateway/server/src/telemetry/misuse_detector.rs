@@ -1,27 +1,29 @@
-//! Detects retries that do not find their record, with fixed-size tables and without the store.
+//! Detects keys that protect nothing, with fixed-size tables and without the store. Only a write that the upstream
+//! has not refused is evidence.
 //!
-//! - A write that reaches the upstream twice with one key is a *missed retry*. It gets a warning.
+//! - An unprotected write that has a key or a webhook signature has an *unused key*. One is enough for a warning.
+//! - A write that reaches the upstream twice with one key is a *missed retry*. It gets a warning too.
 //! - The same request with a new key, or the same key in a new scope, may be a second operation. These are
 //!   only counted.
 
 mod executions;
 mod keys;
 mod report;
-mod sender;
 mod write;
 
 use std::hash::{BuildHasher, Hash, RandomState};
 use std::time::{Duration, Instant, SystemTime};
 
-use http::Method;
 use oncegate_core::Identity;
-use oncegate_policy::routes::Route;
 use parking_lot::Mutex;
 
 use self::executions::RecentExecutions;
 pub(crate) use self::executions::{ExecutedWrite, RecordDigests, RetryCause};
-use self::report::{MissedRetries, MissedRetry};
-pub(crate) use self::write::{BodyHasher, WriteHead, WriteKeys, body_digest, digest_of};
+pub(crate) use self::keys::is_client_key;
+pub(crate) use self::report::KeyedWrite;
+use self::report::{Missed, MissedRetries};
+pub(crate) use self::write::body_digest;
+pub(crate) use self::write::{BodyHasher, WriteHead, WriteKeys, digest_of};
 
 /// On a hash collision, the new request replaces the old one.
 const SLOTS: usize = 8192;
@@ -29,8 +31,6 @@ const SLOTS: usize = 8192;
 const NEW_KEY_WINDOW: Duration = Duration::from_secs(10);
 /// An equal key marks a retry also after a long timeout.
 const NEW_SCOPE_WINDOW: Duration = Duration::from_secs(300);
-/// The least time between two log lines about a new scope.
-const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub(crate) struct MisuseDetector {
@@ -38,7 +38,6 @@ pub(crate) struct MisuseDetector {
     pub(crate) missed_retries: MissedRetries,
     by_scope: RecentRequests,
     by_key: RecentRequests,
-    logged_at: Mutex<Option<Instant>>,
 }
 
 struct RecentRequests {
@@ -57,20 +56,26 @@ impl MisuseDetector {
     /// Remembers a write that may have run. If it is a missed retry, reports it and returns the cause.
     pub(crate) fn executed(
         &self,
-        route: &Route,
-        (method, path): (&Method, &str),
-        keys: &WriteKeys,
+        write: KeyedWrite<'_>,
         execution: ExecutedWrite,
     ) -> Option<RetryCause> {
         let (now, mut found) = (Instant::now(), None);
-        for key in keys.iter() {
-            let cause = self.executions.add(key.request, execution, now);
+        for key in write.keys.iter() {
+            let cause = key.request.and_then(|it| self.executions.add(it, execution, now));
             found = found.or(cause.map(|cause| (cause, key.header.as_ref())));
         }
         let (cause, header) = found?;
         self.missed_retries
-            .add(&MissedRetry { route, cause, method, path, keys, header }, SystemTime::now());
+            .add(&Missed { write, cause, header, is_retry: true }, SystemTime::now());
         Some(cause)
+    }
+
+    /// Reports a write that has succeeded without protection, if its sender expects protection.
+    pub(crate) fn succeeded_unprotected(&self, write: KeyedWrite<'_>, cause: RetryCause) {
+        if let Some(header) = write.keys.expectation() {
+            let missed = Missed { write, cause, header, is_retry: false };
+            self.missed_retries.add(&missed, SystemTime::now());
+        }
     }
 
     /// `request` is all but the key. It is also remembered.
@@ -81,16 +86,6 @@ impl MisuseDetector {
     /// `request` is all but the scope. It is also remembered.
     pub(crate) fn is_repeat_with_new_scope(&self, request: impl Hash, identity: &Identity) -> bool {
         self.by_key.had_other_identity(request, identity, NEW_SCOPE_WINDOW)
-    }
-
-    /// Whether a log line about a new scope is due. If so, it counts as written.
-    pub(crate) fn may_log(&self) -> bool {
-        let mut logged_at = self.logged_at.lock();
-        let is_due = logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL);
-        if is_due {
-            *logged_at = Some(Instant::now());
-        }
-        is_due
     }
 }
 

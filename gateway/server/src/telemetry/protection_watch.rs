@@ -1,36 +1,43 @@
-//! Finds the guarded routes that get many writes and protect none, and names the likely cause.
+//! Finds the guarded routes that have missed many writes in a row, and names the likely cause.
 //!
-//! A request only adds to a counter. The decision is made here, for the log, `status` and the console
-//! alike. Counting begins again with each generation of the policies: a reload may repair a route, or
-//! break one that has worked.
+//! A request only adds to a counter. The decision is made here. Counting begins again with each protected write,
+//! and with each generation of the policies, because a reload may be the repair.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use oncegate_admin_api::internal::{CurrentProblem, Severity};
+use oncegate_core::Operation;
 use oncegate_policy::definitions::AuthMethod;
 use oncegate_policy::routes::{Guard, Mode, PolicySet, Route};
 use parking_lot::Mutex;
 
-use super::decision::Decision;
-use super::metrics::{Metrics, Miss, Writes};
-use crate::base::outcome::Outcome;
+use super::metrics::{Metrics, Miss, MissedWrites};
+use super::protected_endpoints::{Endpoint, ProtectedEndpoints};
 use crate::rules::epoch::describe_scope;
 use crate::rules::generation::Generation;
 
-/// A route is reported when it has missed this many writes, and has protected none.
-const MISSED_WRITES_MIN: u64 = 20;
+/// A route is reported when it has missed this many writes that it was expected to protect.
+const EXPECTED_WRITES_MIN: u64 = 20;
+/// Or this many others, because a path with a name in it looks like a new endpoint each time.
+const OTHER_WRITES_MIN: u64 = 1000;
 /// The pause between two checks for the log.
 pub(crate) const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// How a plugin begins the reason of a bypass for a call that its configuration does not name.
 const UNLISTED: &str = "unlisted";
+/// The advice for writes that are unprotected on purpose.
+pub(super) const IF_INTENDED: &str = "If they need no protection, add a route without `key` that lists their \
+    `methods` and `path`.";
+
+/// Follows advice that can change how requests find their records.
+pub(super) const WITH_OVERLAP: &str =
+    "If the reload then needs an `overlap`, it prints the command that adds one.";
 
 /// A route that protects nothing.
 pub(crate) struct UnprotectedRoute {
     pub(crate) operation: String,
-    /// The most frequent cause.
-    pub(crate) cause: Miss,
-    /// For operators. It has only text from the policies.
-    pub(crate) detail: String,
+    /// It has the most frequent cause as its code.
+    pub(crate) problem: CurrentProblem,
 }
 
 #[derive(Default)]
@@ -41,56 +48,55 @@ pub(crate) struct ProtectionWatch(Mutex<Period>);
 struct Period {
     /// `None` before the first check.
     generation: Option<u64>,
-    /// The counts at its start.
-    before: BTreeMap<String, Writes>,
     /// The operations that the log has named.
     logged: BTreeSet<String>,
 }
 
 impl ProtectionWatch {
-    /// Returns all findings, and logs those that are new.
+    /// Returns all findings in the order of the routes, and logs those that are new.
     pub(crate) fn check(
         &self,
         metrics: &Metrics,
         generation: &Generation,
     ) -> Vec<UnprotectedRoute> {
         let mut period = self.0.lock();
-        let now = metrics.writes_by_operation();
-        match period.generation {
-            None => period.generation = Some(generation.number),
-            Some(known) if known < generation.number => {
-                let generation = Some(generation.number);
-                *period = Period { generation, before: now, logged: BTreeSet::new() };
-                return Vec::new();
-            }
-            Some(_) => {}
+        if *period.generation.get_or_insert(generation.number) < generation.number {
+            *period = Period { generation: Some(generation.number), logged: BTreeSet::new() };
+            metrics.each_missed(|_, missed| missed.reset());
         }
-        let finding = |route: &Route| {
-            let name = route.operation.as_str();
-            let before = period.before.get(name).copied().unwrap_or_default();
-            finding_of(&generation.policy, route, now.get(name)?.since(&before))
-        };
-        let findings: Vec<UnprotectedRoute> =
-            generation.policy.routes.iter().filter_map(|route| finding(route)).collect();
-        for UnprotectedRoute { operation, cause, detail } in &findings {
+        let (policy, mut found) = (&generation.policy, BTreeMap::new());
+        metrics.each_missed(|operation, missed| {
+            found.extend(finding_of(policy, operation, missed));
+        });
+        for UnprotectedRoute { operation, problem } in found.values() {
             if period.logged.insert(operation.clone()) {
-                tracing::warn!(%operation, cause = cause.as_str(), "{detail}");
+                let CurrentProblem { code, evidence, advice, .. } = problem;
+                tracing::warn!(%operation, cause = code, "{evidence} {advice}");
             }
         }
-        findings
+        found.into_values().collect()
     }
 }
 
-/// Why a finished request of a guarded route was not protected. `None` if it was, if it was a read, or if
-/// something failed: failures have their own alerts.
-pub(crate) fn miss_of(decision: &Decision) -> Option<Miss> {
-    if !matches!(decision.outcome, Outcome::Unprotected | Outcome::Invalid) || decision.is_shadow {
-        return None;
-    }
-    miss_for(decision.reason?, &decision.attributes, decision.route.as_ref()?.guard.as_ref()?)
+/// Whether a route was expected to protect a write that it has missed: it has protected such writes before, or has
+/// never protected any.
+pub(crate) fn is_expected(
+    known: &ProtectedEndpoints,
+    operation: &Operation,
+    endpoint: Endpoint,
+    why: Miss,
+) -> bool {
+    let endpoint = match why {
+        Miss::NoKey | Miss::NoForm | Miss::UnlistedCall => endpoint.with_keys(),
+        Miss::NoCaller | Miss::UnlistedMethod | Miss::OtherPath | Miss::NotAuthenticated => {
+            endpoint
+        }
+    };
+    known.contains(endpoint) || !known.contains(Endpoint::any_of(operation))
 }
 
-/// The same from the reason of the outcome, and the attributes that the plugins have set.
+/// Why a write was not protected, from the reason of its outcome and the attributes that the plugins have set.
+/// `None` for a read, and if something failed: failures are other problems.
 pub(crate) fn miss_for(
     reason: &str,
     attributes: &[(String, String)],
@@ -108,54 +114,86 @@ pub(crate) fn miss_for(
     }
 }
 
-fn finding_of(policy: &PolicySet, route: &Route, writes: Writes) -> Option<UnprotectedRoute> {
-    let guard = route.guard.as_ref().filter(|guard| guard.mode == Mode::Enforce)?;
-    let missed: u64 = writes.missed.iter().sum();
-    if writes.protected > 0 || missed < MISSED_WRITES_MIN {
-        return None;
-    }
-    let cause = Miss::ALL.into_iter().max_by_key(|cause| writes.missed[*cause as usize])?;
-    let advice = advice(cause, policy, (route, guard), &writes);
-    let detail = format!("This route has protected none of its last {missed} writes. {advice}");
-    Some(UnprotectedRoute { operation: route.operation.to_string(), cause, detail })
+/// The position of the route, and its finding.
+fn finding_of(
+    policy: &PolicySet,
+    operation: &str,
+    missed: &MissedWrites,
+) -> Option<(usize, UnprotectedRoute)> {
+    let ((expected, cause), (others, other_cause)) = (missed.read(true), missed.read(false));
+    let (severity, cause) = match (expected, others) {
+        (EXPECTED_WRITES_MIN.., _) => (Severity::Critical, cause),
+        (_, OTHER_WRITES_MIN..) => (Severity::Warning, other_cause),
+        (_, _) => return None,
+    };
+    let (position, route, guard) = policy.routes.iter().enumerate().find_map(|(at, route)| {
+        let guard = route.guard.as_ref().filter(|guard| guard.mode == Mode::Enforce)?;
+        (route.operation.as_str() == operation).then_some((at, route, guard))
+    })?;
+    let (seen, advice) = describe(cause, policy, (route, guard), missed);
+    let writes = expected + others;
+    let evidence = format!("This route has protected none of its last {writes} writes. {seen}");
+    let problem =
+        CurrentProblem::new(severity, cause.as_str(), evidence, advice).of_route(operation);
+    Some((position, UnprotectedRoute { operation: operation.to_owned(), problem }))
 }
 
-fn advice(
+/// What the writes have in common, and the advice. Both have only text from the policies, and a checked prefix.
+fn describe(
     cause: Miss,
     policy: &PolicySet,
     (route, guard): (&Route, &Guard),
-    writes: &Writes,
-) -> String {
-    let plugins = || guard.plugins.join(" or ");
+    missed: &MissedWrites,
+) -> (String, String) {
+    let plugins = guard.plugins.join(" or ");
     match cause {
-        Miss::NoKey => format!(
-            "They have no key that the plugin {} finds. Let the clients send one, or correct `key`.",
-            plugins()
-        ),
-        Miss::NoCaller => format!(
-            "They name no caller: the route looks for {}. Correct `scope`.",
-            describe_scope(&guard.scope)
-        ),
-        Miss::UnlistedMethod => format!(
-            "They have a method that is not listed: the route takes only {}. Correct `match.methods`.",
-            route.matcher.methods.join(", ")
-        ),
-        Miss::UnlistedCall => format!(
-            "They call a method or tool that is not listed in the plugin {}. Add its name there, \
-             with `false` if it only reads.",
-            plugins()
-        ),
-        Miss::NoForm => "They have no key, and are no forms that a browser submits. With \
-                         `only_forms = true`, calls from scripts must send a key."
-            .to_owned(),
-        Miss::NotAuthenticated => {
+        Miss::NoKey => (
+            format!("They have no key that the plugin {plugins} finds."),
             format!(
-                "They are not authenticated. {} {}",
-                writes.auth_failure,
-                auth_advice(policy, guard)
-            )
+                "Check that the clients send one and that no proxy removes it, or correct `key`. {WITH_OVERLAP} \
+                 {IF_INTENDED}"
+            ),
+        ),
+        Miss::NoCaller => (
+            format!("They name no caller: the route looks for {}.", describe_scope(&guard.scope)),
+            format!(
+                "Check that no proxy removes it, or correct `scope`. {WITH_OVERLAP} {IF_INTENDED}"
+            ),
+        ),
+        Miss::UnlistedMethod => (
+            format!(
+                "They have a method that is not listed: the route takes only {}.",
+                route.matcher.methods.join(", ")
+            ),
+            format!("Correct `match.methods`. {IF_INTENDED}"),
+        ),
+        Miss::OtherPath => {
+            let prefix = missed.prefix.lock().clone();
+            (format!("Their path has the prefix `{prefix}`."), prefix_advice(route, &prefix))
         }
+        Miss::UnlistedCall => (
+            format!("They call a method or tool that is not listed in the plugin {plugins}."),
+            "Add its name there, with `false` if it only reads.".to_owned(),
+        ),
+        Miss::NoForm => (
+            "They have no key, and are no forms that a browser submits.".to_owned(),
+            format!("With `only_forms = true`, calls from scripts must send a key. {IF_INTENDED}"),
+        ),
+        Miss::NotAuthenticated => (
+            format!("They are not authenticated. {}", missed.auth_failure.lock()),
+            auth_advice(policy, guard),
+        ),
     }
+}
+
+/// The advice for writes that `route` would take without this prefix.
+pub(super) fn prefix_advice(route: &Route, prefix: &str) -> String {
+    format!(
+        "Remove the prefix in the proxy that adds it, or set `path = \"{prefix}{}\"` in the `match` of the \
+         route `{}`. {WITH_OVERLAP}",
+        route.matcher.path.as_str(),
+        route.operation
+    )
 }
 
 fn auth_advice(policy: &PolicySet, guard: &Guard) -> String {

@@ -48,6 +48,9 @@ const FORMAT: &str = "oncegate store 3";
 /// The content of the file `format` while a store is being created.
 const UNFINISHED: &str = "oncegate store, being made";
 const CLOCK: &str = "clock";
+
+/// The end of the warning about a store that this process has created.
+pub(crate) const NEW_STORE: &str = "was made new and empty";
 /// The key prefix of ledger pages.
 const HOUR: &[u8] = b"hour";
 /// Bounds what a start after a crash has to replay.
@@ -210,7 +213,7 @@ fn create(path: &Path, sizes: Sizes, lock: Lock) -> Result<OpenedDisk, Error> {
     let commit_marker = CommitMarker::create(path, salt).map_err(write_failed)?;
     let disk = Disk::open(path, sizes, salt, commit_marker, lock)?;
     write_atomically(path, "format", &format_text(&salt)).map_err(write_failed)?;
-    let warnings = vec![format!("the store at {} was made new and empty", path.display())];
+    let warnings = vec![format!("the store at {} {NEW_STORE}", path.display())];
     Ok(OpenedDisk { disk, latest: Timestamp(0), warnings })
 }
 

@@ -10,6 +10,8 @@ pub const MEMBER_LIST: &str = "fleet";
 pub const PROFILE_PREFIX: &str = "profile-";
 /// Which operations have confirmed their receipts, or failed to.
 pub const RECEIPTS: &str = "receipts";
+/// Which endpoints have had protected writes. Only warnings depend on it.
+pub const PROTECTED_ENDPOINTS: &str = "protected-endpoints";
 /// With 32 hexadecimal digits: what one caller has been told.
 pub const DELIVERIES_PREFIX: &str = "deliveries-";
 /// The head of the index of unknown outcomes.

@@ -13,7 +13,7 @@ use oncegate_policy::routes::{Guard, Mode, PolicySet, Route};
 use oncegate_server::internal::epoch::carry_over::Carried;
 use oncegate_server::internal::epoch::overlap_command;
 
-use crate::cli::{overlap, promise};
+use crate::cli::{before_traffic, overlap, promise};
 
 /// No application serves this path, so the test changes nothing. Its 404 is stored like any answer.
 const TEST_SEGMENT: &str = "oncegate-test";
@@ -80,6 +80,9 @@ pub(super) fn print(
             "Replace CREDENTIAL by that of a signed-in user. A 401 says what is wrong with it; after a 503, the log does."
         }
     };
+    for example in before_traffic::examples(file, &policy.text) {
+        writeln!(out, "note: {example}")?;
+    }
     writeln!(out, "\nStart the gateway:\n\n  oncegate serve --config {config}\n")?;
 
     let (listen, routes) = (policy.loaded.settings.listener.address, &policy.loaded.policy);

@@ -8,6 +8,7 @@ use oncegate_admin_api::internal::{Time, UnknownEntry, UnknownGroup, UnknownTota
 use super::progress::or_too_old;
 use crate::cli::admin_client::{AdminClient, Received, or_dash};
 use crate::cli::failure::Failure;
+use crate::cli::problem_line;
 
 pub(super) async fn run(admin: AdminClient) -> Result<(), Failure> {
     let totals: Received<UnknownTotals> = admin.get("/unknown").await.map_err(or_too_old)?;
@@ -46,6 +47,9 @@ fn print(out: &mut dyn Write, totals: &UnknownTotals) -> std::io::Result<()> {
     if let Some(UnknownEntry { expires_at: at, identity, .. }) = &totals.first_to_expire {
         writeln!(out, "first to expire  {}, in {}: {identity}", or_dash(at), between(now, at))?;
         writeln!(out, "                 Settle it before then. Afterwards a retry may run again.")?;
+    }
+    for problem in &totals.problems {
+        problem_line::print(out, problem)?;
     }
     let rest = match totals.complete {
         true => "",

@@ -15,6 +15,10 @@ impl Config {
         self.0.contains_key(setting)
     }
 
+    pub(super) fn is_true(&self, setting: &str) -> bool {
+        self.0.get(setting).and_then(Value::as_bool) == Some(true)
+    }
+
     pub(super) fn text(&self, setting: &str) -> Option<&str> {
         self.0.get(setting)?.as_str()
     }

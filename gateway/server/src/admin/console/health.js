@@ -1,7 +1,7 @@
 // What is wrong now, and the tables of operations and upstream endpoints. The overview and a route's
 // page show them.
 
-import { count, millis, plural, rate, relative, sum } from "./format.js";
+import { count, millis, plural, rate, sum } from "./format.js";
 import { badge, code, el, hint, notice, table } from "./page.js";
 import { outcome, requestsIn, seriesOf } from "./words.js";
 
@@ -12,57 +12,50 @@ const link = (href, text) => el("a", { href }, text);
 
 export const routeLink = (operation) => link(`#routes/${operation}`, operation);
 
-/** A notice for each warning about a route. The gateway writes the text. */
-export function routeWarnings(warnings) {
-  const more = warnings.length - ROWS_MAX;
+/** Where the console shows more about a problem, by its code. */
+const DETAILS = {
+  "unknown-outcomes": ["#unknown", "Resolve"],
+  "fleet-can-run-twice": ["#fleet", "See how"],
+  "fleet-differs": ["#fleet", "See how"],
+  "gateway-silent": ["#fleet", "See the fleet"],
+  "reload-waits": ["#routes", "See which"],
+  "reload-refused": ["#routes", "See why"],
+};
+
+const SEVERITIES = { critical: ["bad", "Critical"], warning: ["note", "Warning"], notice: ["idle", "Notice"] };
+
+const withCode = (text) => text.split("`").map((part, at) => (at % 2 ? code(part) : part));
+
+function banner({ code: name, severity, operation, evidence, advice }) {
+  const [kind, label] = SEVERITIES[severity];
+  return notice(kind,
+    el("p", {}, el("strong", {}, `${label}: `, operation && [routeLink(operation), ": "]),
+      withCode(evidence.endsWith(".") ? evidence : `${evidence}.`)),
+    el("p", {}, withCode(advice), " ", DETAILS[name] && [link(...DETAILS[name]), " "], el("small", {}, `(${name})`)));
+}
+
+/** A banner for each of these problems. The gateway writes their text, and sorts them. */
+export function banners(list) {
+  const more = list.length - ROWS_MAX;
   return [
-    ...warnings.slice(0, ROWS_MAX).map(({ operation, detail }) => notice("bad", el("p", {},
-      el("strong", {}, routeLink(operation), ":"), " ", detail.split("`").map((part, at) => (at % 2 ? code(part) : part))))),
-    ...(more > 0 ? [hint(`There are ${plural(more, "more warning")}. `, code("oncegate status"), " lists all.")] : []),
+    ...list.slice(0, ROWS_MAX).map(banner),
+    ...(more > 0 ? [hint(`There are ${plural(more, "more problem")}. `, code("oncegate status"), " lists all.")] : []),
   ];
 }
 
-/** Notices about problems. Takes `{ data, error }` of each call, and says "no problems" only if all have answered. */
+/** The gateway's problems. Takes `{ data, error }` of each call, and says "no problems" only if all have answered. */
 export function problems(activity, totals, fleet, status) {
-  const found = [];
+  const found = banners(status.data?.problems ?? []);
   const say = (kind, lead, ...rest) => found.push(notice(kind, el("p", {}, el("strong", {}, lead), " ", rest)));
-  const store = activity.data?.store;
-  if (store && !store.ready) {
-    say("bad", "The store is unavailable.", "Guarded requests are refused, unless their route forwards them. ",
-      code(store.problem ?? "no connection yet"));
-  } else {
+  if (activity.data?.store.ready !== false) {
     for (const [what, { error }] of [["Unknown outcomes", totals], ["The fleet", fleet], ["The status", status]]) {
       if (error && !error.isUnreachable) say("bad", `${what} cannot be read.`, `Status ${error.status}.`);
     }
   }
-  if (totals.data?.total) {
-    const { total, complete, first_to_expire: first } = totals.data;
-    say("bad", `${complete ? "" : "At least "}${plural(total, "unknown outcome")}.`,
-      first && `The first expires ${relative(first.expires_at)}; a retry can then run again. `, link("#unknown", "Resolve"));
-  } else if (totals.data && !totals.data.complete) {
+  if (totals.data && !totals.data.total && !totals.data.complete) {
     say("note", "Unknown outcomes are being counted.", "None was found so far.");
   }
-  found.push(...routeWarnings(status.data?.route_warnings ?? []));
-  const unwell = (activity.data?.endpoints ?? []).filter((endpoint) => healthOf(endpoint)[0] === "bad");
-  if (unwell.length) {
-    const names = [...new Set(unwell.map((endpoint) => endpoint.upstream))];
-    say("bad", `${plural(unwell.length, "upstream endpoint")} unhealthy or failing:`, `${names.slice(0, ROWS_MAX).join(", ")}.`);
-  }
-  const differences = fleet.data?.differences ?? [];
-  if (differences.length) {
-    const isUnsafe = differences.some((difference) => difference.can_run_twice);
-    say(isUnsafe ? "bad" : "note", "The gateways differ.", isUnsafe && "A key can run twice. ", link("#fleet", "See how"));
-  }
-  const silent = fleet.data?.gateways.filter((gateway) => gateway.state === "silent") ?? [];
-  if (silent.length) say("note", `${plural(silent.length, "gateway")} went silent.`, link("#fleet", "See the fleet"));
-  if (status.data?.last_reload?.waits_until) {
-    say("bad", "A saved change would remove a guard.", "The guard counts until the wait is over. ", link("#routes", "See which"));
-  } else if (status.data?.last_reload?.ok === false) {
-    say("bad", "The last reload was refused.", "The former policies still serve. ", link("#routes", "See why"));
-  }
   if (status.data?.draining) say("note", "This gateway is shutting down.", "It finishes its running requests.");
-  for (const warning of status.data?.store.warnings ?? []) say("note", "Store warning:", warning);
-  for (const warning of status.data?.warnings ?? []) say("note", "Warning:", warning);
   const outcomes = activity.data?.last_minute.outcomes ?? {};
   const failed = requestsIn(outcomes, "failed");
   if (failed && !found.length) say("note", `${plural(failed, "request")} failed in the last minute.`);

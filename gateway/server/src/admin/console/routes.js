@@ -2,7 +2,7 @@
 
 import { withQuery } from "./api.js";
 import { count, relative, short, when } from "./format.js";
-import { endpointTable, operationTable, routeLink, routeWarnings } from "./health.js";
+import { banners, endpointTable, operationTable, routeLink } from "./health.js";
 import { missing, region, watch } from "./live.js";
 import { badge, code, el, facts, field, hint, notice, panel, render, table, title } from "./page.js";
 
@@ -10,7 +10,7 @@ import { badge, code, el, facts, field, hint, notice, panel, render, table, titl
 const ROWS_MAX = 200;
 
 /** The codes of the warnings about a route that has protected no write. */
-const PROTECTS_NOTHING = ["no-key", "no-caller", "unlisted-method", "unlisted-call", "no-form", "not-authenticated"];
+const PROTECTS_NOTHING = ["no-key", "no-caller", "unlisted-method", "other-path", "unlisted-call", "no-form", "not-authenticated"];
 
 /** `#routes` */
 export function routes(signal) {
@@ -24,7 +24,7 @@ export function routes(signal) {
     all = data?.routes;
     warned = new Set(data?.route_warnings.filter(({ code }) => PROTECTS_NOTHING.includes(code)).map(({ operation }) => operation));
     if (!data) return render(list, missing(error));
-    render(reload, routeWarnings(data.route_warnings), lastReload(data.last_reload, data.route_warnings));
+    render(reload, banners(data.problems.filter((each) => each.operation)), lastReload(data.last_reload, data.route_warnings));
     search.oninput();
     render(rest, panel("Policies", "This gateway", facts([
       ["Generation", `${data.generation}, loaded ${relative(data.since)}`],
@@ -104,7 +104,7 @@ export function route(signal, operation) {
   });
   const warnings = el("div", { class: "stack" });
   watch(signal, ["status"], ({ data }) =>
-    render(warnings, routeWarnings(data?.route_warnings.filter((each) => each.operation === operation) ?? [])));
+    render(warnings, banners(data?.problems.filter((each) => each.operation === operation) ?? [])));
   return [
     title(`Route ${operation}`),
     warnings,

@@ -143,6 +143,7 @@ async fn decide(
     let declared = Declared::of(&head.headers);
     let page = proxies::ErrorPage::new(status, &head.headers, body.map(Bytes::as_ref));
     let delivery = delivery(&page, declared, context.route.upstream.trust_refused_stream);
+    let known_proxy = delivery.map(|(proxy, _)| proxy);
     let delivery = delivery.map(|(proxy, delivery)| {
         tracing::warn!(%operation, proxy, status, ?delivery, "a proxy answered for the upstream");
         delivery
@@ -176,6 +177,17 @@ async fn decide(
     });
     if let Judgement::Release(proof) = judgement {
         tracing::debug!(%operation, proof = proof.name(), status, "key freed by the answer");
+    }
+    if head.status.is_server_error() {
+        let watch = &context.gateway.proxy_watch;
+        if declared == Some(Declared::Released) {
+            watch.declared_release(operation);
+        } else if judgement == Judgement::Unknown
+            && declared.is_none()
+            && let Some(proxy) = page.proxy_instead_of_service(known_proxy)
+        {
+            watch.left_unknown(operation, proxy, status);
+        }
     }
     let requested = settlement.and_then(|settlement| settlement.retention);
     Disposition {

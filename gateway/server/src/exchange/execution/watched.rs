@@ -1,7 +1,7 @@
-//! Tells the [`MisuseDetector`](crate::telemetry::misuse_detector) of each write with a key that may have run.
+//! Tells the detectors in `telemetry` about each write that may have run.
 //!
-//! A write is reported when it has ended, because only then is it known whether the upstream refused it. So of
-//! two attempts that overlap, the one that ends last counts as the retry.
+//! A write is reported when it has ended, because one that the upstream refuses is no evidence. So of two attempts
+//! that overlap, the one that ends last counts as the retry.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,13 +9,12 @@ use std::time::Duration;
 use axum::body::Body;
 use bytes::Bytes;
 use http::request::Parts;
-use http::{HeaderMap, Method, Response, Uri};
+use http::{HeaderMap, Method, Response, StatusCode, Uri, header};
 use http_body_util::BodyExt;
 use hyper::body::Body as HttpBody;
 use oncegate_core::Meaning;
 use oncegate_http::upstream::CallError;
-use oncegate_policy::responses::SettleTable;
-use oncegate_policy::routes::ScopeSource;
+use oncegate_policy::routes::{Route, ScopeSource, guarded_after_prefix, guarded_for_other_method};
 use oncegate_policy::values::{OTHER_SAFE_METHODS, SAFE_METHODS};
 use parking_lot::Mutex;
 
@@ -23,54 +22,101 @@ use crate::base::headers;
 use crate::base::pass_reason::PassReason;
 use crate::exchange::keys::lookup::Plan;
 use crate::exchange::request::context::Context;
-use crate::telemetry::metrics::Miss;
+use crate::exchange::request::target::filed_path;
+use crate::telemetry::metrics::{KeyMisuse, Miss};
 use crate::telemetry::misuse_detector::{
-    BodyHasher, ExecutedWrite, RecordDigests, RetryCause, WriteHead, WriteKeys, body_digest,
-    digest_of,
+    BodyHasher, ExecutedWrite, KeyedWrite, RecordDigests, RetryCause, WriteHead, WriteKeys,
+    body_digest, digest_of, is_client_key,
 };
+use crate::telemetry::path_pattern::pattern_of;
+use crate::telemetry::protected_endpoints::Endpoint;
 use crate::telemetry::protection_watch::miss_for;
 
 /// A write that has a reservation.
 pub(crate) struct ProtectedWrite {
-    keys: WriteKeys,
-    execution: ExecutedWrite,
+    /// `None` if no retry of it could be recognised.
+    keyed: Option<(WriteKeys, ExecutedWrite)>,
+    /// Whether all writes to its endpoint can be expected to have a key. Not where one path serves many calls,
+    /// unless the key is in a header, which a client sends with each of them.
+    shows_keys: bool,
 }
 
 impl ProtectedWrite {
-    /// `None` if no retry of it could be recognised.
-    pub(crate) fn of(context: &Context, parts: &Parts, body: &[u8], plan: &Plan) -> Option<Self> {
-        let (scope, key) = (&context.guard().scope, plan.key.expose());
+    pub(crate) fn of(context: &Context, parts: &Parts, body: &[u8], plan: &Plan) -> Self {
+        let (guard, key) = (context.guard(), plan.key.expose());
         // Two callers often have the same derived key. Only a token can show that they are one.
-        let is_telling = !plan.is_derived || scope.header() == Some("authorization");
-        let keys = WriteKeys::of(WriteHead {
-            parts,
-            scope_header: scope.header(),
-            found_key: is_telling.then_some(key),
-            is_protected: true,
-        })?;
-        let record = Ok(RecordDigests {
-            key: digest_of(key.as_bytes()),
+        let is_telling = !plan.is_derived || guard.scope.header() == Some("authorization");
+        let found_key = is_telling.then_some(key);
+        let keyed = WriteKeys::of(WriteHead { parts, found_key, is_protected: true }).map(|keys| {
             // A plugin narrows a shared scope on purpose, as for each subscription of a webhook.
-            caller: if *scope == ScopeSource::Shared { 0 } else { digest_of(&plan.primary.scope) },
-            fingerprint: digest_of(&plan.primary.fingerprint.digest),
+            let is_shared = guard.scope == ScopeSource::Shared;
+            let record = Ok(RecordDigests {
+                key: digest_of(key.as_bytes()),
+                caller: if is_shared { 0 } else { digest_of(&plan.primary.scope) },
+                fingerprint: digest_of(&plan.primary.fingerprint.digest),
+            });
+            let (generation, retention) = (context.generation.number, plan.primary.retention);
+            (keys, ExecutedWrite { body: body_digest(body), generation, retention, record })
         });
-        let (generation, retention) = (context.generation.number, plan.primary.retention);
-        Some(Self {
-            keys,
-            execution: ExecutedWrite { body: body_digest(body), generation, retention, record },
-        })
+        let has_calls =
+            |name: &String| context.generation.policy.properties_of(name).has_calls_in_body;
+        let shows_keys =
+            !guard.plugins.iter().any(has_calls) || parts.headers.keys().any(is_client_key);
+        Self { keyed, shows_keys }
     }
 
-    /// Call it unless the key was freed.
+    /// Call it unless the key was freed. Without a `response`, the outcome is unknown.
     pub(crate) fn ended(
         &self,
         context: &Context,
         parts: &Parts,
-        answer: Option<&http::response::Parts>,
+        plan: &Plan,
+        response: Option<&http::response::Parts>,
     ) {
-        if answer.is_none_or(|head| may_have_run(head.status.as_u16(), &head.headers)) {
-            report(context, (&parts.method, &parts.uri), &self.keys, self.execution);
+        if response.is_some_and(|head| !has_run(head.status, &head.headers)) {
+            return;
         }
+        if let Some(endpoint) = context.telemetry.endpoint() {
+            let known = &context.gateway.fleet.endpoints.known;
+            known.add(Endpoint::any_of(context.operation()));
+            known.add(endpoint);
+            if self.shows_keys {
+                known.add(endpoint.with_keys());
+            }
+        }
+        if !plan.is_derived {
+            count_key_misuse(context, &parts.method, plan);
+        }
+        if let Some((keys, execution)) = &self.keyed {
+            let (route, method, path) = (&*context.route, &parts.method, parts.uri.path());
+            report(
+                context,
+                KeyedWrite { route, method, path, keys, after_prefix: None },
+                *execution,
+            );
+        }
+    }
+}
+
+/// Counts clients that make a new key, or a new credential, for each retry. They have no protection, and get no
+/// error. Two operations can look the same, so this raises no warning.
+fn count_key_misuse(context: &Context, method: &Method, plan: &Plan) {
+    let (detector, operation) = (&context.gateway.misuse_detector, context.operation());
+    let planned = &plan.primary;
+    let but_key = (operation, planned.scope, planned.fingerprint);
+    let is_per_call =
+        |name: &String| context.generation.policy.properties_of(name).has_key_per_call;
+    if !method.is_idempotent()
+        && detector.is_repeat_with_new_key(but_key, &planned.identity)
+        && !context.guard().plugins.iter().any(is_per_call)
+    {
+        context.telemetry.key_misused(KeyMisuse::NewKey);
+    }
+    let but_scope = (operation, plan.key.expose(), planned.fingerprint);
+    if matches!(context.guard().scope, ScopeSource::Header(_) | ScopeSource::Cookie { .. })
+        && detector.is_repeat_with_new_scope(but_scope, &planned.identity)
+    {
+        context.telemetry.key_misused(KeyMisuse::NewScope);
     }
 }
 
@@ -80,55 +126,69 @@ pub(crate) struct UnprotectedWrite {
     context: Context,
     method: Method,
     uri: Uri,
-    keys: WriteKeys,
-    cause: RetryCause,
-    body: Arc<Mutex<BodyHasher>>,
+    /// Why its own route has not protected it. `None` if that route has no guard.
+    miss: Option<Miss>,
+    /// The guarded route that would have taken it with another method.
+    with_other_method: Option<Arc<Route>>,
+    /// The guarded route that would have taken it without a prefix, and the length of that prefix.
+    after_prefix: Option<(Arc<Route>, usize)>,
+    /// With the digest of its body, which is needed only then.
+    keys: Option<(WriteKeys, Arc<Mutex<BodyHasher>>)>,
     /// With fewer bytes, the upstream has not got the whole request.
     body_bytes_min: u64,
-    may_have_run: bool,
+    /// `None` until the upstream call ends.
+    has_run: Option<bool>,
 }
 
 impl UnprotectedWrite {
-    /// `why` is the reason for which a guarded route forwards the request. `None` for a read, for a request
-    /// without a key, and where the policy allows a second execution.
+    /// `why` is the reason for which a guarded route forwards the request. `None` for a read, where the policy
+    /// allows a second execution, and if nothing suggests that the write should be protected.
     pub(crate) fn of(
         context: &Context,
         parts: &Parts,
         why: Option<PassReason>,
     ) -> Option<Box<Self>> {
-        let (method, guard) = (parts.method.as_str(), context.route.guard.as_ref());
+        let (method, route) = (parts.method.as_str(), &context.route);
         if SAFE_METHODS.contains(&method) || OTHER_SAFE_METHODS.contains(&method) {
             return None;
         }
-        let cause = match guard {
-            None => RetryCause::Unguarded,
-            Some(guard) => match miss_for(why?.as_str(), context.telemetry.attributes(), guard)? {
-                Miss::NoKey | Miss::NoForm => RetryCause::UnreadHeader,
-                Miss::NoCaller => RetryCause::NoCaller,
-                Miss::UnlistedCall => RetryCause::UnlistedCall,
-                Miss::UnlistedMethod | Miss::NotAuthenticated => return None,
-            },
+        let miss = match &route.guard {
+            Some(guard) => Some(miss_for(why?.as_str(), context.telemetry.attributes(), guard)?),
+            None => None,
         };
-        let keys = WriteKeys::of(WriteHead {
-            parts,
-            scope_header: guard.and_then(|guard| guard.scope.header()),
-            found_key: context.telemetry.key_without_caller(),
-            is_protected: false,
-        })?;
-        Some(Box::new(Self {
-            context: context.clone(),
-            method: parts.method.clone(),
-            uri: parts.uri.clone(),
-            keys,
-            cause,
-            body: Arc::default(),
-            body_bytes_min: 0,
-            may_have_run: true,
-        }))
+        let (mut with_other_method, mut after_prefix) = (None, None);
+        if !is_unguarded_on_purpose(route) {
+            let (policy, host) = (&context.generation.policy, host_of(parts));
+            if miss.is_none() {
+                with_other_method =
+                    guarded_for_other_method(policy, &host, method, filed_path(parts)).cloned();
+            }
+            after_prefix = guarded_after_prefix(policy, &host, method, parts.uri.path())
+                .filter(|(meant, _)| !Arc::ptr_eq(meant, route))
+                .map(|(meant, length)| (Arc::clone(meant), length));
+        }
+        let found_key = context.telemetry.key_without_caller();
+        let keys = WriteKeys::of(WriteHead { parts, found_key, is_protected: false });
+        let is_meant = miss.is_some() || with_other_method.is_some() || after_prefix.is_some();
+        (is_meant || keys.is_some()).then(|| {
+            Box::new(Self {
+                context: context.clone(),
+                method: parts.method.clone(),
+                uri: parts.uri.clone(),
+                miss,
+                with_other_method,
+                after_prefix,
+                keys: keys.map(|keys| (keys, Arc::default())),
+                body_bytes_min: 0,
+                has_run: None,
+            })
+        })
     }
 
     pub(crate) fn set_body(&self, body: &[u8]) {
-        self.body.lock().add(body);
+        if let Some((_, hasher)) = &self.keys {
+            hasher.lock().add(body);
+        }
     }
 
     /// Returns the same body, which is hashed as it flows.
@@ -137,64 +197,110 @@ impl UnprotectedWrite {
         body: Body,
     ) -> impl HttpBody<Data = Bytes, Error = axum::Error> + Unpin + use<> {
         self.body_bytes_min = body.size_hint().lower();
-        let hasher = Arc::clone(&self.body);
+        let hasher = self.keys.as_ref().map(|(_, hasher)| Arc::clone(hasher));
         body.inspect_frame(move |frame| {
-            if let Some(piece) = frame.data_ref() {
+            if let Some((hasher, piece)) = hasher.as_ref().zip(frame.data_ref()) {
                 hasher.lock().add(piece);
             }
         })
     }
 
     pub(crate) fn ended<B>(mut self: Box<Self>, sent: &Result<Response<B>, CallError>) {
-        self.may_have_run = match sent {
-            Ok(response) => {
-                let status = response.status().as_u16();
-                let meaning = match &self.context.route.guard {
-                    Some(guard) => guard.settle.meaning(status),
-                    None => SettleTable::default().meaning(status),
-                };
-                meaning != Meaning::Release && may_have_run(status, response.headers())
-            }
-            Err(CallError::Ambiguous(..)) => true,
-            Err(CallError::NeverSent(..) | CallError::LeaseRanOut) => false,
+        let guard = self.context.route.guard.as_ref();
+        self.has_run = Some(sent.as_ref().is_ok_and(|response| {
+            let meaning = guard.map(|guard| guard.settle.meaning(response.status().as_u16()));
+            meaning != Some(Meaning::Release) && has_run(response.status(), response.headers())
+        }));
+    }
+
+    /// Counts it for each guarded route that should have protected it.
+    fn count_misses(&self) {
+        let (gateway, route) = (&self.context.gateway, &self.context.route);
+        let (method, path) = (self.method.as_str(), self.uri.path());
+        let count = |route: &Route, path: &str, why: Miss| {
+            gateway.write_missed(
+                &route.operation,
+                Endpoint::of(&route.operation, method, path),
+                why,
+            )
         };
+        if let Some(why) = self.miss {
+            count(route, path, why);
+        }
+        if let Some(meant) = &self.with_other_method {
+            count(meant, path, Miss::UnlistedMethod);
+        }
+        if let Some((meant, length)) = &self.after_prefix {
+            let (prefix, rest) = path.split_at(*length);
+            let metrics = gateway.metrics.operation(meant.operation.as_str());
+            if let Some(mut latest) = metrics.missed.prefix.try_lock() {
+                *latest = pattern_of(prefix, &[], |_| false);
+            }
+            count(meant, rest, Miss::OtherPath);
+        }
     }
 }
 
 impl Drop for UnprotectedWrite {
     fn drop(&mut self) {
-        let body = self.body.lock();
-        if self.may_have_run && body.length >= self.body_bytes_min {
-            let generation = self.context.generation.number;
-            let retention =
-                self.context.route.guard.as_ref().map_or(Duration::MAX, |guard| guard.retention);
-            let execution = ExecutedWrite {
-                body: body.digest(),
-                generation,
-                retention,
-                record: Err(self.cause),
-            };
-            report(&self.context, (&self.method, &self.uri), &self.keys, execution);
+        if self.has_run == Some(true) {
+            self.count_misses();
+        }
+        let Some((keys, body)) = self.keys.as_ref().filter(|_| self.has_run != Some(false)) else {
+            return;
+        };
+        let (context, route) = (&self.context, &*self.context.route);
+        let after_prefix = self.after_prefix.as_ref().map(|(meant, length)| (&**meant, *length));
+        let write =
+            KeyedWrite { route, method: &self.method, path: self.uri.path(), keys, after_prefix };
+        let cause = match self.miss {
+            Some(Miss::NoKey | Miss::NoForm) => RetryCause::UnreadHeader,
+            Some(Miss::NoCaller) => RetryCause::NoCaller,
+            Some(Miss::UnlistedCall) => RetryCause::UnlistedCall,
+            Some(Miss::UnlistedMethod | Miss::OtherPath | Miss::NotAuthenticated) | None => {
+                RetryCause::Unguarded
+            }
+        };
+        if self.has_run == Some(true) && !is_unguarded_on_purpose(route) {
+            context.gateway.misuse_detector.succeeded_unprotected(write, cause);
+        }
+        let body = body.lock();
+        if body.length >= self.body_bytes_min {
+            let generation = context.generation.number;
+            let retention = route.guard.as_ref().map_or(Duration::MAX, |guard| guard.retention);
+            let record = Err(cause);
+            report(
+                context,
+                write,
+                ExecutedWrite { body: body.digest(), generation, retention, record },
+            );
         }
     }
 }
 
-/// Not after a 4xx, which any stranger can get twice. And not if the API or an inner gateway has recognised
-/// the retry itself.
-fn may_have_run(status: u16, answer: &HeaderMap) -> bool {
-    !(400..500).contains(&status)
-        && answer.get(headers::REPLAYED).is_none_or(|value| value != "true")
-        && (status < 500 || answer.get(headers::STATUS).is_none_or(|value| value != "released"))
+/// An unguarded route that lists its methods shows that the operator has thought of its writes.
+fn is_unguarded_on_purpose(route: &Route) -> bool {
+    route.guard.is_none() && !route.matcher.methods.is_empty()
 }
 
-fn report(
-    context: &Context,
-    (method, uri): (&Method, &Uri),
-    keys: &WriteKeys,
-    execution: ExecutedWrite,
-) {
-    let (gateway, target) = (&context.gateway, (method, uri.path()));
-    if let Some(cause) = gateway.misuse_detector.executed(&context.route, target, keys, execution) {
-        gateway.metrics.retry_missed(context.operation().as_str(), cause.as_str());
+/// In lower case, and without the port.
+fn host_of(parts: &Parts) -> String {
+    let named = || parts.headers.get(header::HOST)?.to_str().ok();
+    let host = parts.uri.host().or_else(named).unwrap_or_default();
+    let without_port = host.rsplit_once(':').filter(|(_, port)| !port.ends_with(']'));
+    without_port.map_or(host, |(name, _)| name).to_ascii_lowercase()
+}
+
+/// Whether a response shows an execution: a success, or the redirect after a form. Not if the API or an inner
+/// gateway has recognised a retry itself.
+fn has_run(status: StatusCode, response: &HeaderMap) -> bool {
+    (status.is_success() || matches!(status.as_u16(), 302 | 303))
+        && response.get(headers::REPLAYED).is_none_or(|value| value != "true")
+        && response.get("grpc-status").is_none_or(|value| value == "0")
+}
+
+fn report(context: &Context, write: KeyedWrite<'_>, execution: ExecutedWrite) {
+    if let Some(cause) = context.gateway.misuse_detector.executed(write, execution) {
+        context.gateway.metrics.retry_missed(context.operation().as_str(), cause.as_str());
     }
 }

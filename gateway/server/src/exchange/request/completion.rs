@@ -14,7 +14,7 @@ use crate::exchange::gateway::Gateway;
 use crate::telemetry::access_log::LoggedRequest;
 use crate::telemetry::decision::Decision;
 use crate::telemetry::metrics::NO_OPERATION;
-use crate::telemetry::protection_watch::miss_of;
+use crate::telemetry::protection_watch::miss_for;
 use crate::telemetry::traces::Trace;
 
 /// Lives from the request's head to its response.
@@ -108,15 +108,31 @@ impl CompletionGuard {
             took,
             steps: telemetry.steps(),
         };
-        if let Some(why) = miss_of(&decision)
-            && let Some(metrics) = telemetry.metrics()
-        {
-            metrics.write_missed(why);
-        }
+        self.watch(&decision);
         if let Some(trace) = &telemetry.trace {
             trace.end(&decision);
         }
         gateway.log_decision(decision, self.logged.as_deref());
+    }
+
+    /// Tells the detectors about a guarded write. One that is forwarded unprotected tells them itself, because
+    /// only its response shows whether it counts.
+    fn watch(&self, decision: &Decision) {
+        let Self { gateway, telemetry, .. } = self;
+        let (Some(endpoint), Some(route)) = (telemetry.endpoint(), telemetry.route()) else {
+            return;
+        };
+        if let Some(fence) = decision.fence {
+            gateway.clock_watch.observe(fence, decision.at, decision.took);
+        }
+        if let Some(metrics) = telemetry.metrics().filter(|_| decision.identity.is_some()) {
+            metrics.missed.reset();
+        } else if decision.outcome == Outcome::Invalid
+            && let Some((reason, guard)) = decision.reason.zip(route.guard.as_ref())
+            && let Some(why) = miss_for(reason, &decision.attributes, guard)
+        {
+            gateway.write_missed(&route.operation, endpoint, why);
+        }
     }
 }
 

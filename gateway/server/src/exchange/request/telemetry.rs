@@ -11,6 +11,7 @@ use oncegate_core::{Fence, Identity};
 use oncegate_policy::routes::Route;
 
 use crate::telemetry::metrics::{KeyMisuse, OperationMetrics, TimedStep};
+use crate::telemetry::protected_endpoints::Endpoint;
 use crate::telemetry::traces::{Trace, UpstreamSpan};
 
 /// The telemetry of one request.
@@ -18,6 +19,7 @@ pub(crate) struct Telemetry {
     pub(crate) started: Instant,
     pub(crate) trace: Option<Trace>,
     found: OnceLock<(Arc<Route>, Arc<OperationMetrics>)>,
+    endpoint: OnceLock<Endpoint>,
     identity: OnceLock<Identity>,
     key_without_caller: OnceLock<String>,
     attributes: OnceLock<Vec<(String, String)>>,
@@ -34,6 +36,7 @@ impl Telemetry {
             started: Instant::now(),
             trace,
             found: OnceLock::new(),
+            endpoint: OnceLock::new(),
             identity: OnceLock::new(),
             key_without_caller: OnceLock::new(),
             attributes: OnceLock::new(),
@@ -61,6 +64,15 @@ impl Telemetry {
         if let Some(metrics) = self.metrics() {
             metrics.key_misused(how);
         }
+    }
+
+    /// Called by the route step, for a write that a guarded route enforces.
+    pub(crate) fn set_endpoint(&self, endpoint: Endpoint) {
+        let _ = self.endpoint.set(endpoint);
+    }
+
+    pub(crate) fn endpoint(&self) -> Option<Endpoint> {
+        self.endpoint.get().copied()
     }
 
     pub(crate) fn set_identity(&self, identity: Identity) {

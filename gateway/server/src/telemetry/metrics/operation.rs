@@ -1,7 +1,7 @@
 //! The metrics of one operation, looked up once for each request.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use prometheus_client::registry::Registry;
 
 use super::labelled::{Labelled, Registered};
 use super::latency::{Latency, RequestLatency};
+use super::protection::MissedWrites;
 use crate::base::outcome::Outcome;
 
 /// The steps whose duration is measured, in order.
@@ -85,44 +86,6 @@ impl KeyMisuse {
     pub(super) const NAMES: [&str; 3] = ["new-key", "reused-key", "new-scope"];
 }
 
-/// Why a write was not protected.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Miss {
-    NoKey,
-    NoCaller,
-    /// It has the route's path, and an HTTP method that the route does not list.
-    UnlistedMethod,
-    /// It calls a method or tool that the plugin's configuration does not name.
-    UnlistedCall,
-    /// The route has `only_forms`.
-    NoForm,
-    /// Its credential or signature was refused, or could not be checked.
-    NotAuthenticated,
-}
-
-impl Miss {
-    pub(crate) const ALL: [Self; 6] = [
-        Self::NoKey,
-        Self::NoCaller,
-        Self::UnlistedMethod,
-        Self::UnlistedCall,
-        Self::NoForm,
-        Self::NotAuthenticated,
-    ];
-
-    /// The stable name: log field and admin API value.
-    pub(crate) fn as_str(self) -> &'static str {
-        match self {
-            Self::NoKey => "no-key",
-            Self::NoCaller => "no-caller",
-            Self::UnlistedMethod => "unlisted-method",
-            Self::UnlistedCall => "unlisted-call",
-            Self::NoForm => "no-form",
-            Self::NotAuthenticated => "not-authenticated",
-        }
-    }
-}
-
 pub(super) type Seconds = Counter<f64, AtomicU64>;
 
 /// The counters of all operations, each with the operation as its first label.
@@ -155,10 +118,8 @@ pub(crate) struct OperationMetrics {
     pub(super) again: [OnceLock<Counter>; AGAIN.len()],
     pub(super) misuse: [OnceLock<Counter>; KeyMisuse::NAMES.len()],
     pub(super) resends: OnceLock<Counter>,
-    /// By [`Miss`]. Not exported.
-    pub(super) missed: [AtomicU64; Miss::ALL.len()],
-    /// Why a recent write was not authenticated.
-    pub(super) auth_failure: Mutex<&'static str>,
+    /// Not exported.
+    pub(crate) missed: MissedWrites,
 }
 
 pub(super) fn counted(counter: &OnceLock<Counter>) -> u64 {
@@ -211,19 +172,6 @@ impl OperationMetrics {
     /// Counts a request that is sent again to an upstream that keeps receipts.
     pub(crate) fn resent(&self) {
         self.resends.get_or_init(|| self.all.resends.of([&self.name])).inc();
-    }
-
-    /// Counts a write that the operation's guarded route has not protected.
-    pub(crate) fn write_missed(&self, why: Miss) {
-        self.missed[why as usize].fetch_add(1, Ordering::Relaxed);
-    }
-
-    /// Counts a write as [`Miss::NotAuthenticated`]. `why` is a whole sentence.
-    pub(crate) fn authentication_failed(&self, why: &'static str) {
-        if let Some(mut latest) = self.auth_failure.try_lock() {
-            *latest = why;
-        }
-        self.write_missed(Miss::NotAuthenticated);
     }
 
     pub(crate) fn key_misused(&self, how: KeyMisuse) {

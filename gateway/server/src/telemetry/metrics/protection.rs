@@ -1,66 +1,82 @@
-//! Reads how many writes each operation has protected, and why it has missed the others.
+//! Counts the writes that an operation has missed since its last protected one.
 
-use std::array::from_fn;
-use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use super::Metrics;
-use super::operation::{Miss, OperationMetrics, counted};
-use crate::base::outcome::Outcome;
+use parking_lot::Mutex;
 
-/// The outcomes that do not show that a request had a key and a caller. Any other does.
-const WITHOUT_KEY: [Outcome; 11] = [
-    Outcome::Invalid,
-    Outcome::Unprotected,
-    Outcome::PluginError,
-    Outcome::AuthError,
-    Outcome::Refused,
-    Outcome::ClientGone,
-    Outcome::Passed,
-    Outcome::PassFailed,
-    Outcome::NoRoute,
-    Outcome::Overloaded,
-    Outcome::Internal,
-];
-
-/// The writes of one operation.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Writes {
-    pub(crate) protected: u64,
-    /// By [`Miss`].
-    pub(crate) missed: [u64; Miss::ALL.len()],
-    /// Why a recent one was not authenticated.
-    pub(crate) auth_failure: &'static str,
+/// Why a write was not protected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Miss {
+    NoKey,
+    NoCaller,
+    /// It has the route's path, and an HTTP method that the route does not list.
+    UnlistedMethod,
+    /// It has the route's path after a prefix.
+    OtherPath,
+    /// It calls a method or tool that the plugin's configuration does not name.
+    UnlistedCall,
+    /// The route has `only_forms`.
+    NoForm,
+    /// Its credential or signature was refused, or could not be checked.
+    NotAuthenticated,
 }
 
-impl Writes {
-    fn of(operation: &OperationMetrics) -> Self {
-        let [enforced, _shadow] = &operation.requests;
-        let outcomes = Outcome::ALL.iter().zip(enforced);
-        let with_key = outcomes.filter(|(outcome, _)| !WITHOUT_KEY.contains(outcome));
-        Self {
-            protected: with_key.map(|(_, counter)| counted(counter)).sum(),
-            missed: from_fn(|at| operation.missed[at].load(Ordering::Relaxed)),
-            auth_failure: *operation.auth_failure.lock(),
-        }
-    }
+impl Miss {
+    pub(crate) const ALL: [Self; 7] = [
+        Self::NoKey,
+        Self::NoCaller,
+        Self::UnlistedMethod,
+        Self::OtherPath,
+        Self::UnlistedCall,
+        Self::NoForm,
+        Self::NotAuthenticated,
+    ];
 
-    pub(crate) fn since(&self, before: &Self) -> Self {
-        Self {
-            protected: self.protected.saturating_sub(before.protected),
-            missed: from_fn(|at| self.missed[at].saturating_sub(before.missed[at])),
-            auth_failure: self.auth_failure,
+    /// The stable name: log field and admin API value.
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::NoKey => "no-key",
+            Self::NoCaller => "no-caller",
+            Self::UnlistedMethod => "unlisted-method",
+            Self::OtherPath => "other-path",
+            Self::UnlistedCall => "unlisted-call",
+            Self::NoForm => "no-form",
+            Self::NotAuthenticated => "not-authenticated",
         }
     }
 }
 
-impl Metrics {
-    /// The writes of each operation since the start.
-    pub(crate) fn writes_by_operation(&self) -> BTreeMap<String, Writes> {
-        let mut all = BTreeMap::new();
-        self.operations.each(|operation| {
-            all.insert(operation.name.clone(), Writes::of(operation));
-        });
-        all
+#[derive(Default)]
+pub(crate) struct MissedWrites {
+    /// By whether the route was expected to protect them, and then by [`Miss`].
+    counts: [[AtomicU64; Miss::ALL.len()]; 2],
+    /// Saves a protected write from reading all counts.
+    has_any: AtomicBool,
+    /// Why a recent write was not authenticated, as a whole sentence.
+    pub(crate) auth_failure: Mutex<&'static str>,
+    /// The prefix of a recent write with [`Miss::OtherPath`], as a pattern.
+    pub(crate) prefix: Mutex<String>,
+}
+
+impl MissedWrites {
+    pub(crate) fn add(&self, why: Miss, is_expected: bool) {
+        self.counts[usize::from(is_expected)][why as usize].fetch_add(1, Ordering::Relaxed);
+        self.has_any.store(true, Ordering::Relaxed);
+    }
+
+    /// Begins a new count. If nothing was missed, this only reads.
+    pub(crate) fn reset(&self) {
+        if self.has_any.load(Ordering::Relaxed) {
+            self.has_any.store(false, Ordering::Relaxed);
+            self.counts.iter().flatten().for_each(|count| count.store(0, Ordering::Relaxed));
+        }
+    }
+
+    /// How many there are, and their most frequent cause.
+    pub(crate) fn read(&self, is_expected: bool) -> (u64, Miss) {
+        let counts = &self.counts[usize::from(is_expected)];
+        let count = |why: &Miss| counts[*why as usize].load(Ordering::Relaxed);
+        let cause = Miss::ALL.into_iter().max_by_key(count).unwrap_or(Miss::NoKey);
+        (Miss::ALL.iter().map(count).sum(), cause)
     }
 }

@@ -9,8 +9,8 @@ const SLOTS: usize = 4096;
 /// How long after the end of a write its retry is recognised.
 const WINDOW: Duration = Duration::from_secs(10 * 60);
 
-/// Why a retry has not met the record of its first attempt.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// Why a key has not protected a write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum RetryCause {
     /// The key is in a header that no plugin has read.
     UnreadHeader,

@@ -2,38 +2,71 @@
 
 use http::HeaderName;
 
-/// Key headers without `idempoten` in their name. The manual lists them.
+use crate::base::headers::WANT_STATUS;
+
+const STANDARD: &str = "--api webhooks";
+const GITHUB: &str = "--api webhooks --sender github";
+const SHOPIFY: &str = "--api webhooks --sender shopify";
+
+/// The headers by which a client asks for protection, beside those with `idempoten` in their name.
+const CLIENT_KEYS: [&str; 2] = ["click-key", "repeatability-request-id"];
+
+/// The ids that a sender or an SDK adds by itself, each with the options of `init` for its recipe. A service may pass
+/// one on to the calls that it makes, so only a second attempt is evidence.
 ///
-/// A warning advises reading the key from such a header, so each must identify one operation. A trace or
-/// request id, such as `X-Request-Id`, does not: a service passes it on to every call that it makes.
-const OTHER_KEY_HEADERS: [&str; 12] = [
-    "amz-sdk-invocation-id",
-    "delivery-key",
-    "repeatability-request-id",
-    "shopify-webhook-id",
-    "svix-id",
-    "upstash-message-id",
-    "webhook-id",
-    "x-amz-sns-message-id",
-    "x-cloudtasks-taskname",
-    "x-github-delivery",
-    "x-goog-pubsub-message-id",
-    "x-shopify-webhook-id",
+/// A trace or request id, such as `X-Request-Id`, is not listed, because several different writes have the same one.
+const MESSAGE_IDS: [(&str, Option<&str>); 11] = [
+    ("amz-sdk-invocation-id", None),
+    ("delivery-key", None),
+    ("shopify-webhook-id", Some(SHOPIFY)),
+    ("svix-id", Some(STANDARD)),
+    ("upstash-message-id", Some("--api qstash")),
+    ("webhook-id", Some(STANDARD)),
+    ("x-amz-sns-message-id", Some("--api sns")),
+    ("x-cloudtasks-taskname", Some("--api cloud-tasks")),
+    ("x-github-delivery", Some(GITHUB)),
+    ("x-goog-pubsub-message-id", Some("--api pubsub")),
+    ("x-shopify-webhook-id", Some(SHOPIFY)),
+];
+
+/// The signatures of webhooks. Only the sender adds one, and it delivers again after a failure.
+const SIGNATURES: [(&str, &str); 10] = [
+    ("paypal-transmission-sig", "--api webhooks --sender paypal"),
+    ("shopify-hmac-sha256", SHOPIFY),
+    ("stripe-signature", "--api webhooks --sender stripe"),
+    ("svix-signature", STANDARD),
+    ("upstash-signature", "--api qstash"),
+    ("webhook-signature", STANDARD),
+    ("x-hub-signature-256", GITHUB),
+    ("x-shopify-hmac-sha256", SHOPIFY),
+    ("x-slack-signature", "--api webhooks --sender slack"),
+    ("x-square-hmacsha256-signature", "--api webhooks --sender square"),
 ];
 
 /// A shorter key never counts as random.
 const RANDOM_BYTES_MIN: usize = 16;
 /// How often digits and letters take turns in a random key, at least.
 const RANDOM_TURNS_MIN: usize = 4;
+/// A key with so many digits other than 0 is random too. A counter or a time has fewer.
+const RANDOM_DIGITS_MIN: usize = 24;
 
-pub(super) fn is_idempotency_header(name: &HeaderName) -> bool {
-    const PART: &str = "idempoten";
-    name.as_str().starts_with(PART) || name.as_str().contains(PART)
+pub(crate) fn is_client_key(name: &HeaderName) -> bool {
+    (name.as_str().contains("idempoten") && name != WANT_STATUS)
+        || CLIENT_KEYS.contains(&name.as_str())
 }
 
-/// Such a header counts only in a request without another key.
-pub(super) fn is_other_key_header(name: &HeaderName) -> bool {
-    OTHER_KEY_HEADERS.contains(&name.as_str())
+pub(super) fn is_message_id(name: &HeaderName) -> bool {
+    MESSAGE_IDS.iter().any(|(known, _)| *known == name.as_str())
+}
+
+pub(super) fn is_signature(name: &HeaderName) -> bool {
+    SIGNATURES.iter().any(|(known, _)| *known == name.as_str())
+}
+
+/// The options of `init` for the sender that adds this header.
+pub(super) fn recipe_for(name: &HeaderName) -> Option<&'static str> {
+    let mut all = MESSAGE_IDS.into_iter().chain(SIGNATURES.map(|(name, it)| (name, Some(it))));
+    all.find(|(known, _)| *known == name.as_str())?.1
 }
 
 /// A header's value without its quotes, as a plugin reports the key.
@@ -55,6 +88,7 @@ pub(super) fn is_random(key: &[u8]) -> bool {
     key.len() >= RANDOM_BYTES_MIN
         && !key.starts_with(b"derived:")
         && (key.windows(36).any(is_uuid)
+            || key.iter().filter(|byte| matches!(byte, b'1'..=b'9')).count() >= RANDOM_DIGITS_MIN
             || key.windows(2).filter(is_turn).nth(RANDOM_TURNS_MIN - 1).is_some())
 }
 
@@ -69,6 +103,7 @@ mod tests {
             ("retry-00000000-0000-0000-0000-000000000001", true),
             ("01ARZ3NDEKTSV4RRFFQ69G5FAV", true),
             ("9f86d081884c7d659a2feaa0c55ad015", true),
+            ("3141592653-2718281828-1618033988-1414213562", true),
             ("derived:9f86d081884c7d659a2feaa0c55ad015", false),
             ("1", false),
             ("a1b2c3", false),
@@ -85,7 +120,8 @@ mod tests {
     fn the_manual_lists_every_key_header() {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/operations/ran-twice.md");
         let page = std::fs::read_to_string(path).expect("the page").to_lowercase();
-        for name in OTHER_KEY_HEADERS {
+        let ids = MESSAGE_IDS.map(|(name, _)| name).into_iter();
+        for name in ids.chain(CLIENT_KEYS).chain(SIGNATURES.map(|(name, _)| name)) {
             assert!(page.contains(&format!("`{name}`")), "{name}");
         }
     }

@@ -1,14 +1,16 @@
 //! The digests by which a write is recognised when it comes again. They hold no key and no credential.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::LazyLock;
 
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::request::Parts;
-use http::{HeaderName, header};
-use oncegate_http::Peer;
+use http::{HeaderMap, HeaderName, Method, header};
+use serde::Deserialize;
+use serde_json::value::RawValue;
 use xxhash_rust::xxh3::{Xxh3Default, xxh3_64, xxh3_64_with_seed as hash};
 
-use super::keys::{is_idempotency_header, is_other_key_header, is_random, unquoted};
-use super::sender;
+use super::keys::{is_client_key, is_message_id, is_random, is_signature, unquoted};
 
 /// Further keys of one request are ignored.
 const KEYS_MAX: usize = 3;
@@ -26,77 +28,104 @@ pub(crate) fn digest_of(bytes: &[u8]) -> u64 {
 #[derive(Clone, Copy)]
 pub(crate) struct WriteHead<'a> {
     pub(crate) parts: &'a Parts,
-    pub(crate) scope_header: Option<&'a str>,
     /// The key that a plugin has found.
     pub(crate) found_key: Option<&'a str>,
     pub(crate) is_protected: bool,
 }
 
-/// The keys of one write. There is at least one.
-pub(crate) struct WriteKeys([Option<WriteKey>; KEYS_MAX]);
+/// The keys and the signature of one write. There is at least one.
+pub(crate) struct WriteKeys {
+    keys: [Option<WriteKey>; KEYS_MAX],
+    signature: Option<HeaderName>,
+}
 
 pub(super) struct WriteKey {
     /// Of the key alone.
-    pub(super) value: u64,
-    /// Of the key, the method and the URL. Also of the sender, unless the key is random.
-    pub(super) request: u64,
+    value: u64,
+    /// Of the key, the method and the URL. Two callers may both choose a key such as `17`, so that one also needs
+    /// the subject of a token. `None` without that: the retry cannot be recognised.
+    pub(super) request: Option<u64>,
     /// `None` for the key that a plugin has found.
     pub(super) header: Option<HeaderName>,
 }
 
 impl WriteKeys {
-    /// `None` if the request has no key.
+    /// `None` if the request has neither a key nor a signature.
     pub(crate) fn of(head: WriteHead<'_>) -> Option<Self> {
-        let mut keys = Self(Default::default());
+        let Parts { method, headers, .. } = head.parts;
+        let mut own = Self { keys: Default::default(), signature: None };
         if let Some(key) = head.found_key {
-            keys.add(head, key.as_bytes(), None);
+            own.add(head.parts, key.as_bytes(), None);
         }
-        keys.add_headers(head, is_idempotency_header);
-        if keys.is_empty() && !head.is_protected {
-            keys.add_headers(head, is_other_key_header);
+        own.add_headers(head.parts, is_client_key);
+        // An SDK gives an id to every call, also to a PUT or a DELETE, which is safe to repeat.
+        if own.keys[0].is_none()
+            && !head.is_protected
+            && matches!(*method, Method::POST | Method::PATCH)
+        {
+            own.add_headers(head.parts, is_message_id);
+            // Slack also signs the forms of its commands, which have no id.
+            let is_json = |kind: &[u8]| kind.starts_with(b"application/json");
+            if headers.get(header::CONTENT_TYPE).is_some_and(|kind| is_json(kind.as_bytes())) {
+                own.signature = headers.keys().find(|name| is_signature(name)).cloned();
+            }
         }
-        (!keys.is_empty()).then_some(keys)
+        (own.keys[0].is_some() || own.signature.is_some()).then_some(own)
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &WriteKey> {
-        self.0.iter().map_while(Option::as_ref)
+        self.keys.iter().map_while(Option::as_ref)
     }
 
     pub(super) fn contains(&self, key: &[u8]) -> bool {
         self.iter().any(|known| known.value == digest_of(key))
     }
 
-    fn is_empty(&self) -> bool {
-        self.0[0].is_none()
+    /// What shows that the sender expects protection, as the name of its header. The inner `None` is a key that a
+    /// plugin has found.
+    pub(super) fn expectation(&self) -> Option<Option<&HeaderName>> {
+        let mut headers = self.iter().map(|key| key.header.as_ref());
+        let key = headers.find(|header| header.is_none_or(is_client_key));
+        key.or_else(|| self.signature.as_ref().map(Some))
     }
 
-    fn add_headers(&mut self, head: WriteHead<'_>, is_key: fn(&HeaderName) -> bool) {
-        for (name, value) in head.parts.headers.iter().filter(|(name, _)| is_key(name)) {
-            self.add(head, unquoted(value.as_bytes()), Some(name));
+    fn add_headers(&mut self, parts: &Parts, is_key: fn(&HeaderName) -> bool) {
+        for (name, value) in parts.headers.iter().filter(|(name, _)| is_key(name)) {
+            self.add(parts, unquoted(value.as_bytes()), Some(name));
         }
     }
 
-    fn add(&mut self, head: WriteHead<'_>, key: &[u8], header: Option<&HeaderName>) {
+    fn add(&mut self, parts: &Parts, key: &[u8], header: Option<&HeaderName>) {
         if key.is_empty() || self.contains(key) {
             return;
         }
-        let Some(free) = self.0.iter_mut().find(|slot| slot.is_none()) else { return };
-        let Parts { method, uri, headers, extensions, .. } = head.parts;
+        let Some(free) = self.keys.iter_mut().find(|slot| slot.is_none()) else { return };
+        let Parts { method, uri, headers, .. } = parts;
         let host = uri.authority().map(|authority| authority.as_str().as_bytes());
         let host = host.or_else(|| Some(headers.get(header::HOST)?.as_bytes()));
         let target = uri.path_and_query().map_or("", |target| target.as_str());
+        let parts = [method.as_str().as_bytes(), host.unwrap_or_default(), target.as_bytes()];
         let value = digest_of(key);
-        let mut request = value;
-        for part in [method.as_str().as_bytes(), host.unwrap_or_default(), target.as_bytes()] {
-            request = hash(part, request);
-        }
-        if !is_random(key) {
-            let subject = extensions.get::<Arc<Peer>>().and_then(|peer| peer.subject.as_deref());
-            let seed = digest_of(subject.unwrap_or_default().as_bytes());
-            request ^= sender::digest(headers, head.scope_header, seed);
-        }
+        let sender = if is_random(key) { Some(0) } else { subject_of_token(headers) };
+        let request =
+            sender.map(|sender| parts.iter().fold(value ^ sender, |sum, part| hash(part, sum)));
         *free = Some(WriteKey { value, request, header: header.cloned() });
     }
+}
+
+/// A digest of the part of a JWT that a refresh leaves unchanged. The token is not verified, because only a
+/// warning depends on it.
+fn subject_of_token(headers: &HeaderMap) -> Option<u64> {
+    #[derive(Deserialize)]
+    struct Claims<'a> {
+        #[serde(borrow)]
+        iss: Option<&'a RawValue>,
+        sub: &'a RawValue,
+    }
+    let token = headers.get(header::AUTHORIZATION)?.as_bytes().strip_prefix(b"Bearer eyJ")?;
+    let payload = URL_SAFE_NO_PAD.decode(token.split(|byte| *byte == b'.').nth(1)?).ok()?;
+    let Claims { iss, sub } = serde_json::from_slice(&payload).ok()?;
+    Some(hash(sub.get().as_bytes(), digest_of(iss.map_or("", RawValue::get).as_bytes())))
 }
 
 pub(crate) fn body_digest(body: &[u8]) -> u64 {

@@ -247,6 +247,27 @@ impl<'a> ErrorPage<'a> {
             .or_else(named)
     }
 
+    /// The proxy that has answered because it could not use the service. `known` is the name that
+    /// [`Self::delivery`] has found. This is only for a warning, and frees no key.
+    pub(super) fn proxy_instead_of_service(
+        &self,
+        known: Option<&'static str>,
+    ) -> Option<&'static str> {
+        const SERVERS: [&str; 6] = ["nginx", "OpenResty", "Apache", "Caddy", "Envoy", "Cloudflare"];
+        let has = |name, text: &str| {
+            let value = self.headers.get(name).map_or(&[][..], |value| value.as_bytes());
+            value.windows(text.len()).any(|part| part.eq_ignore_ascii_case(text.as_bytes()))
+        };
+        // After a timeout the request was sent. And a 502 in JSON is the API's own, about a call that it made.
+        if self.status == 504 || self.timeout_handler().is_some() {
+            return None;
+        }
+        let is_bad_gateway = self.status == 502 && !has(header::CONTENT_TYPE, "json");
+        let by_server = || SERVERS.into_iter().find(|name| has(header::SERVER, name));
+        let known = known.filter(|name| *name != "Proxy-Status");
+        known.or_else(|| is_bad_gateway.then(|| by_server().unwrap_or("a proxy")))
+    }
+
     /// The timeout handler of the service that made this page.
     pub(super) fn timeout_handler(&self) -> Option<&'static str> {
         TIMEOUT_PAGES.iter().find(|page| page.fits(self)).map(|page| page.proxy)

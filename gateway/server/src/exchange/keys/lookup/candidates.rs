@@ -21,7 +21,6 @@ use crate::exchange::keys::identity::{
 };
 use crate::exchange::request::context::Context;
 use crate::rules::generation::FormerSecret;
-use crate::telemetry::misuse_detector::body_digest;
 
 /// The identities of a request, before the store is asked.
 #[expect(clippy::large_enum_variant, reason = "the usual request allocates nothing for its plan")]
@@ -364,17 +363,12 @@ fn is_webhook(context: &Context, rule: KeyRule<'_>, output: &PluginOutput) -> bo
     context.generation.policy.properties_of(&rule.plugins[output.plugin]).redelivery.is_some()
 }
 
-/// Lets the gateway recognise the retry of a request that has a key, and gets no record.
+/// Lets the gateway report a request whose client has sent a key, and that gets no record. A derived key is no sign
+/// that the client expects protection.
 fn keep_key_without_caller(context: &Context, output: &PluginOutput) {
-    context.telemetry.set_key_without_caller(match &output.tracking.key {
-        KeySource::Client(key) => key.expose().to_owned(),
-        // On such a route, people repeat a request on purpose, such as a sign-in.
-        KeySource::Derived(_) if context.guard().only_consecutive || context.guard().only_forms => {
-            return;
-        }
-        // Only an equal request counts as its retry, so the key need not be derived once more.
-        KeySource::Derived(_) => body_digest(&output.view.body).to_string(),
-    });
+    if let KeySource::Client(key) = &output.tracking.key {
+        context.telemetry.set_key_without_caller(key.expose().to_owned());
+    }
 }
 
 fn refusal(context: &Context, why: DerivationError) -> NoKey {

@@ -1,0 +1,63 @@
+//! The entries of `problems` in `GET /status`.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// Something that is wrong now.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct CurrentProblem {
+    /// Stable. The manual lists the codes, and a later release may add more.
+    pub code: String,
+    pub severity: Severity,
+    /// Null unless the problem is about one route.
+    pub operation: Option<String>,
+    /// What the gateway has seen. For people.
+    pub evidence: String,
+    /// What to do. For people.
+    pub advice: String,
+}
+
+/// `critical`: requests fail, or run without the protection that the policy promises. `warning`: that can happen,
+/// or somebody has to act. `notice`: it is normal after a first start or during a deployment.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "kebab-case")]
+pub enum Severity {
+    Critical,
+    Warning,
+    Notice,
+    // A severity of a later release.
+    #[serde(other)]
+    #[schemars(skip)]
+    Other,
+}
+
+impl CurrentProblem {
+    pub fn new(
+        severity: Severity,
+        code: &str,
+        evidence: impl Into<String>,
+        advice: impl Into<String>,
+    ) -> Self {
+        let (evidence, advice) = (evidence.into(), advice.into());
+        Self { code: code.to_owned(), severity, operation: None, evidence, advice }
+    }
+
+    /// The same problem, as one of this operation's route.
+    #[must_use]
+    pub fn of_route(self, operation: &str) -> Self {
+        Self { operation: Some(operation.to_owned()), ..self }
+    }
+}
+
+impl Severity {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Critical => "critical",
+            Self::Warning => "warning",
+            Self::Notice => "notice",
+            Self::Other => "other",
+        }
+    }
+}

@@ -1,0 +1,214 @@
+//! The one list of current problems. `status`, the console and the metric `oncegate_problems` show it.
+//!
+//! **To add a problem,** write a function that returns it, and add that to [`SOURCES`]. It reads only what the gateway
+//! has in memory, because the list matters most while the store is down. List its code in
+//! `docs/operations/problems.md`.
+
+mod routes;
+
+use std::time::Duration;
+
+use oncegate_admin_api::internal::Severity::{Critical, Notice, Warning};
+use oncegate_admin_api::internal::{CertificateState, CurrentProblem, RouteWarning};
+use oncegate_core::UnknownReason;
+use oncegate_policy::routes::ignored_variables;
+use oncegate_store::internal::is_new_store_warning;
+
+use crate::base::clock::format_timestamp;
+use crate::exchange::gateway::Gateway;
+use crate::fleet::membership::member_list::MemberState;
+use crate::fleet::unknown::totals::{Operations, Totals, enforced};
+use crate::rules::generation::Generation;
+use crate::telemetry::metrics::process;
+
+/// For this long after its start, a gateway says that it has created its store.
+const NEW_STORE_SHOWN_FOR: Duration = Duration::from_secs(5 * 60);
+
+const STORE_AWAY: &str = "See docs/operations/runbook.md#oncegatestoreaway.";
+const STORE_FORGOT: &str = "See docs/operations/runbook.md#oncegatestoreforgot.";
+const FLEET_DIFFERS: &str = "See docs/operations/runbook.md#oncegatefleetcanruntwice.";
+const FILE_FAILS: &str = "See docs/operations/runbook.md#oncegatecredentialfilefails.";
+
+type ProblemSource = fn(&Gateway, &Generation) -> Vec<CurrentProblem>;
+
+/// Problems of one severity are listed in this order, and those of routes after them.
+const SOURCES: &[ProblemSource] =
+    &[store, plugins, certificates, clock, unknown_outcomes, upstreams, fleet, reload, setup];
+
+/// All problems, worst first, and those that are also `route_warnings`.
+pub(super) fn current(
+    gateway: &Gateway,
+    generation: &Generation,
+) -> (Vec<CurrentProblem>, Vec<RouteWarning>) {
+    let (of_routes, warnings): (Vec<_>, _) = routes::all(gateway, generation).into_iter().unzip();
+    let others = SOURCES.iter().flat_map(|source| source(gateway, generation));
+    let mut all: Vec<CurrentProblem> = others.chain(of_routes).collect();
+    all.sort_by_key(|problem| problem.severity);
+    (all, warnings)
+}
+
+/// The proxies that have left some of these outcomes unknown.
+pub(super) fn proxies(gateway: &Gateway, unknown: &Totals<'_>) -> Vec<CurrentProblem> {
+    let groups = unknown.groups.keys();
+    let by_status = groups.filter(|(_, reason)| *reason == UnknownReason::AmbiguousStatus.as_str());
+    by_status.filter_map(|(operation, _)| gateway.proxy_watch.problem((*operation)?)).collect()
+}
+
+fn store(gateway: &Gateway, _: &Generation) -> Vec<CurrentProblem> {
+    let (health, mut all) = (gateway.store.health(), Vec::new());
+    if !health.ready {
+        let why = health.problem.as_deref().unwrap_or("no connection yet");
+        let evidence = format!(
+            "The store is unavailable. Guarded requests are refused, unless their route forwards them: {why}"
+        );
+        all.push(CurrentProblem::new(Critical, "store-unavailable", evidence, STORE_AWAY));
+    }
+    for notice in gateway.fleet.history.notices() {
+        all.push(CurrentProblem::new(Critical, "records-lost", notice, STORE_FORGOT));
+    }
+    for warning in health.warnings {
+        if !is_new_store_warning(&warning) {
+            let advice = "See docs/operations/problems.md#the-store.";
+            all.push(CurrentProblem::new(Warning, "store-at-risk", warning, advice));
+        } else if process::started().elapsed().is_ok_and(|age| age < NEW_STORE_SHOWN_FOR) {
+            let advice = "That is normal at the first start. Otherwise, set `store.url` to the earlier store.";
+            all.push(CurrentProblem::new(Notice, "store-new", warning, advice));
+        }
+    }
+    all
+}
+
+fn plugins(gateway: &Gateway, generation: &Generation) -> Vec<CurrentProblem> {
+    gateway.plugin_watch.problems(generation)
+}
+
+fn certificates(gateway: &Gateway, _: &Generation) -> Vec<CurrentProblem> {
+    let mut all = Vec::new();
+    for certificate in super::certificates::status(gateway) {
+        let mut add = |severity, code, what: &str, advice: &str| {
+            let evidence = format!("The certificate {} {what}.", certificate.file);
+            all.push(CurrentProblem::new(severity, code, evidence, advice));
+        };
+        let renew = "Renew it. The gateway loads the new files by itself.";
+        match certificate.state {
+            Some(CertificateState::Expired) => {
+                add(Critical, "certificate-expired", "has expired", renew)
+            }
+            Some(CertificateState::NotYetValid) => {
+                add(
+                    Critical,
+                    "certificate-not-yet-valid",
+                    "is not valid yet",
+                    "Check this machine's clock.",
+                );
+            }
+            Some(CertificateState::ExpiresSoon) => {
+                add(Warning, "certificate-expires-soon", "expires soon", renew);
+            }
+            Some(CertificateState::Valid | CertificateState::Other) | None => {}
+        }
+        if certificate.failed_renewal.is_some() {
+            let what = "has new files that cannot be used, so the former one still serves";
+            let advice = "Correct the files. The line `certificate` of `oncegate status` says what is wrong.";
+            add(Warning, "certificate-renewal-fails", what, advice);
+        }
+    }
+    all
+}
+
+fn clock(gateway: &Gateway, _: &Generation) -> Vec<CurrentProblem> {
+    Vec::from_iter(gateway.clock_watch.problem(gateway.fleet.handle.is_store_shared))
+}
+
+fn unknown_outcomes(gateway: &Gateway, generation: &Generation) -> Vec<CurrentProblem> {
+    let (current, policy) = (gateway.fleet.unknown.cached(), &generation.policy);
+    if current.entries().next().is_none() {
+        return Vec::new();
+    }
+    let totals = Totals::of(enforced(current.entries(), policy), &Operations::of(policy));
+    let outcomes = match totals.all.count {
+        0 => return Vec::new(),
+        1 => "1 outcome is".to_owned(),
+        count => format!("{count} outcomes are"),
+    };
+    let at_least = if current.is_complete { "" } else { "At least " };
+    let expiry = totals.all.first_to_expire.and_then(|entry| format_timestamp(entry.expires_at));
+    let expiry =
+        expiry.map(|at| format!(" The first expires at {at}; a retry can then run again."));
+    let evidence = format!("{at_least}{outcomes} unknown.{}", expiry.unwrap_or_default());
+    let advice = "List them with `oncegate keys unknown`, and resolve them.";
+    let mut all = vec![CurrentProblem::new(Warning, "unknown-outcomes", evidence, advice)];
+    all.extend(proxies(gateway, &totals));
+    all
+}
+
+fn upstreams(gateway: &Gateway, _: &Generation) -> Vec<CurrentProblem> {
+    let states = gateway.upstream.endpoint_states();
+    let upstreams = states.chunk_by(|one, next| one.upstream == next.upstream);
+    let problems = upstreams.filter_map(|endpoints| {
+        let down = endpoints.iter().filter(|endpoint| !endpoint.is_used).count();
+        let name = &endpoints.first().filter(|_| down > 0)?.upstream;
+        let evidence = format!(
+            "The upstream `{name}` has unhealthy endpoints: {down} of {}.",
+            endpoints.len()
+        );
+        let advice = "Check that they run, and that the gateway can reach them.";
+        let severity = if down == endpoints.len() { Critical } else { Warning };
+        Some(CurrentProblem::new(severity, "upstream-unhealthy", evidence, advice))
+    });
+    problems.collect()
+}
+
+fn fleet(gateway: &Gateway, _: &Generation) -> Vec<CurrentProblem> {
+    let (snapshot, mut all) = (gateway.fleet.membership.snapshot.load(), Vec::new());
+    if snapshot.differences.iter().any(|difference| difference.can_run_twice) {
+        let evidence = "The gateways differ. A key can run twice.";
+        all.push(CurrentProblem::new(Critical, "fleet-can-run-twice", evidence, FLEET_DIFFERS));
+    } else if !snapshot.differences.is_empty() {
+        let advice = "That is normal during a deployment. Otherwise, give all the same version and policies.";
+        all.push(CurrentProblem::new(Notice, "fleet-differs", "The gateways differ.", advice));
+    }
+    let members = snapshot.member_list.listed();
+    let gateways = match members.filter(|(_, it)| it.state() == MemberState::Silent).count() {
+        0 => return all,
+        1 => "1 gateway".to_owned(),
+        count => format!("{count} gateways"),
+    };
+    let advice = "Such a gateway was killed, hangs, or cannot reach the store. Check its log.";
+    all.push(CurrentProblem::new(
+        Notice,
+        "gateway-silent",
+        format!("{gateways} went silent."),
+        advice,
+    ));
+    all
+}
+
+fn reload(gateway: &Gateway, _: &Generation) -> Vec<CurrentProblem> {
+    let problem = gateway.last_reload().and_then(|report| {
+        if report.waits_until.is_some() {
+            let evidence = "A saved change would remove a guard. The guard counts until the wait is over.";
+            let advice = "If that is a mistake, restore the policy. If not, `oncegate reload` applies it now.";
+            return Some(CurrentProblem::new(Warning, "reload-waits", evidence, advice));
+        }
+        let evidence = "The last reload was refused. The former policies still serve.";
+        let advice = "Correct what the report of that reload names, or undo the change.";
+        report.error.map(|_| CurrentProblem::new(Warning, "reload-refused", evidence, advice))
+    });
+    Vec::from_iter(problem)
+}
+
+fn setup(gateway: &Gateway, generation: &Generation) -> Vec<CurrentProblem> {
+    let files = gateway.credential_files.problems().into_iter().map(|evidence| {
+        CurrentProblem::new(Warning, "credential-file-fails", evidence, FILE_FAILS)
+    });
+    let variables = ignored_variables(&generation.policy).map(|evidence| {
+        let advice = "Correct or remove the variable, and restart.";
+        CurrentProblem::new(Warning, "variable-ignored", evidence, advice)
+    });
+    let other_store = gateway.store_warning.iter().map(|evidence| {
+        let advice = "See docs/operations/deployment.md#the-embedded-store.";
+        CurrentProblem::new(Warning, "store-changed", evidence, advice)
+    });
+    files.chain(variables).chain(other_store).collect()
+}

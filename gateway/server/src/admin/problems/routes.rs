@@ -1,0 +1,93 @@
+//! The problems of routes that promise less than their policy says. `route_warnings` has them too.
+
+use std::collections::HashSet;
+use std::time::SystemTime;
+
+use oncegate_admin_api::internal::{CurrentProblem, RouteWarning, Severity};
+use oncegate_plugin_host::internal::cut_reads;
+
+use crate::admin::level::with_receipts;
+use crate::exchange::gateway::Gateway;
+use crate::rules::generation::Generation;
+
+const FALLEN_BACK: &str = "This route has fallen back from exactly once to at most once: its upstream \
+    answered with a success and did not confirm the receipt.";
+const RECEIPTS_ADVICE: &str =
+    "Repair the upstream. Then load the route once without `receipts`, and once more with it.";
+
+/// Each problem, and the same as an entry of `route_warnings`.
+pub(super) fn all(
+    gateway: &Gateway,
+    generation: &Generation,
+) -> Vec<(CurrentProblem, RouteWarning)> {
+    let now = SystemTime::now();
+    let distrusted = with_receipts(gateway, generation).into_iter().filter(|(_, is)| *is);
+    let distrusted = distrusted.map(|(operation, _)| {
+        CurrentProblem::new(Severity::Critical, "receipts-distrusted", FALLEN_BACK, RECEIPTS_ADVICE)
+            .of_route(operation)
+    });
+    let unprotected = gateway.protection_watch.check(&gateway.metrics, generation);
+    let observed = distrusted
+        .chain(unprotected.into_iter().map(|route| route.problem))
+        .chain(gateway.misuse_detector.missed_retries.problems(now));
+    let mut all: Vec<_> = observed
+        .map(|problem| {
+            let detail = format!("{} {}", problem.evidence, problem.advice);
+            with_warning(problem, detail)
+        })
+        .collect();
+
+    // These texts say themselves what to change, and the log and the report of a reload have the same ones.
+    let mut add = |severity, operation: &str, code, detail: String, page: &str| {
+        let problem = CurrentProblem::new(severity, code, &detail, format!("See docs/{page}."));
+        all.push(with_warning(problem.of_route(operation), detail));
+    };
+    for (operation, code, page, detail) in mistaken_requests(generation) {
+        add(Severity::Critical, operation, code, detail, page);
+    }
+    let removed = gateway.fleet.history.removed_guards.load();
+    for (operation, detail) in
+        removed.warnings(&generation.coverage, &gateway.kept_guards.load(), now)
+    {
+        add(
+            Severity::Warning,
+            &operation,
+            "guard-removed",
+            detail,
+            "operations/changing.md#remove-a-guard",
+        );
+    }
+    all
+}
+
+fn with_warning(problem: CurrentProblem, detail: String) -> (CurrentProblem, RouteWarning) {
+    let operation = problem.operation.clone().unwrap_or_default();
+    let warning = RouteWarning { operation, code: problem.code.clone(), detail };
+    (problem, warning)
+}
+
+/// The authenticators and plugins that were seen to ignore a difference between requests. Each is reported once,
+/// for the first route that uses it, with a code, a page of the manual and a text.
+fn mistaken_requests(generation: &Generation) -> Vec<(&str, &'static str, &'static str, String)> {
+    let (mut found, mut auths, mut plugins) = (Vec::new(), HashSet::new(), HashSet::new());
+    for route in &generation.policy.routes {
+        let (Some(guard), operation) = (&route.guard, route.operation.as_str()) else { continue };
+        let auth = guard.scope.auth().filter(|name| auths.insert(*name));
+        if let Some(detail) = auth.and_then(|name| generation.auth(name)?.ignored_tenant()) {
+            found.push((operation, "tenant-ignored", "reference/scopes.md#tenants", detail));
+        }
+        for name in
+            guard.plugins.iter().chain(&guard.settle.plugin).filter(|name| plugins.insert(*name))
+        {
+            for rule in generation.plugin(name).into_iter().flat_map(|plugin| cut_reads(plugin)) {
+                found.push((
+                    operation,
+                    "body-cut",
+                    "reference/plugins.md#reading-the-body",
+                    format!("The plugin `{name}` has a mistake: {rule}."),
+                ));
+            }
+        }
+    }
+    found
+}

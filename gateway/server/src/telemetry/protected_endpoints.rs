@@ -1,0 +1,99 @@
+//! The endpoints that have had protected writes, as a Bloom filter of a fixed size.
+//!
+//! A search or a sign-in never has a key, and that is sound. An order that had a key yesterday and has none today
+//! is a problem. This filter tells the two apart. The store keeps a copy, so a restart does not forget it.
+//!
+//! In a full filter every endpoint seems to have been protected. That can raise a warning, and never hides one.
+
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+
+use oncegate_core::Operation;
+use xxhash_rust::xxh3::xxh3_64_with_seed as hash;
+
+/// Stored filters have this size, and these hashes. Enough for about a thousand endpoints.
+const BYTES: usize = 4096;
+
+/// A digest of an operation, a method, and a path without its ids.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Endpoint(u64);
+
+impl Endpoint {
+    /// A segment with a digit counts as an id.
+    pub(crate) fn of(operation: &Operation, method: &str, path: &str) -> Self {
+        let names = path.split('/').filter(|name| !name.bytes().any(|byte| byte.is_ascii_digit()));
+        let start = hash(method.as_bytes(), Self::any_of(operation).0);
+        Self(names.fold(start, |sum, name| hash(name.as_bytes(), sum)))
+    }
+
+    /// Stands for all endpoints of an operation.
+    pub(crate) fn any_of(operation: &Operation) -> Self {
+        Self(hash(operation.as_str().as_bytes(), 0))
+    }
+
+    /// Stands for this endpoint if all its writes can be expected to have a key.
+    pub(crate) fn with_keys(self) -> Self {
+        Self(hash(b"keys", self.0))
+    }
+
+    /// The byte and the mask of each of its bits.
+    fn bits(self) -> [(usize, u8); 3] {
+        [0, 16, 32].map(|shift| {
+            let bit = (self.0 >> shift) as usize % (8 * BYTES);
+            (bit / 8, 1 << (bit % 8))
+        })
+    }
+}
+
+pub(crate) struct ProtectedEndpoints {
+    bytes: Box<[AtomicU8]>,
+    /// Whether the store may lack one of the bits.
+    pub(crate) is_unsaved: AtomicBool,
+}
+
+impl Default for ProtectedEndpoints {
+    fn default() -> Self {
+        Self { bytes: (0..BYTES).map(|_| AtomicU8::new(0)).collect(), is_unsaved: false.into() }
+    }
+}
+
+impl ProtectedEndpoints {
+    pub(crate) fn contains(&self, endpoint: Endpoint) -> bool {
+        endpoint.bits().iter().all(|(at, mask)| self.bytes[*at].load(Ordering::Relaxed) & mask != 0)
+    }
+
+    /// For a known endpoint, this only reads.
+    pub(crate) fn add(&self, endpoint: Endpoint) {
+        if !self.contains(endpoint) {
+            for (at, mask) in endpoint.bits() {
+                self.bytes[at].fetch_or(mask, Ordering::Relaxed);
+            }
+            self.is_unsaved.store(true, Ordering::Release);
+        }
+    }
+
+    /// Adds the endpoints of a stored filter, and returns all. A value of another size is ignored.
+    pub(crate) fn merge(&self, stored: Option<&[u8]>) -> Vec<u8> {
+        let stored = stored.filter(|stored| stored.len() == BYTES).unwrap_or(&[0; BYTES]);
+        let merge =
+            |(own, other): (&AtomicU8, &u8)| own.fetch_or(*other, Ordering::Relaxed) | other;
+        self.bytes.iter().zip(stored).map(merge).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_endpoint_is_found_with_any_id_also_in_a_stored_copy() {
+        let operation = Operation::parse("write").expect("a name");
+        let endpoint = |method, path| Endpoint::of(&operation, method, path);
+        let (first, second) = (ProtectedEndpoints::default(), ProtectedEndpoints::default());
+        first.add(endpoint("POST", "/orders/17/refunds"));
+        second.merge(Some(&[0xff; 3]));
+        second.merge(Some(&first.merge(None)));
+        assert!(second.contains(endpoint("POST", "/orders/ord_9x/refunds")));
+        assert!(!second.contains(endpoint("PUT", "/orders/17/refunds")));
+        assert!(!second.contains(endpoint("POST", "/orders/search")));
+    }
+}
