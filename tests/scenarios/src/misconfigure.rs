@@ -3,10 +3,13 @@
 //! Each trial has its own folder, store and gateway. So no warning is left from an earlier trial, and each
 //! can be repeated alone.
 
+mod alerts;
 pub(crate) mod api;
 mod damage;
 pub(crate) mod recipes;
 pub(crate) mod site;
+mod sound_day;
+mod traffic;
 mod trial;
 mod warnings;
 
@@ -57,6 +60,8 @@ pub struct Tally {
     tried: usize,
     silent: usize,
     trials: BTreeMap<&'static str, usize>,
+    sound_days: usize,
+    false_warnings: usize,
 }
 
 impl Misconfigure {
@@ -82,12 +87,24 @@ impl Misconfigure {
                     *tally.trials.entry(verdict.name()).or_default() += 1;
                 }
             }
-            println!("{name}: {} tried, {silent} silent", cases.len());
-            tally.tried += cases.len();
+            let of_traffic = self.damage_traffic(recipe, at_once).await?;
+            silent += of_traffic.iter().filter(|verdict| verdict.is_silent()).count();
+            for verdict in &of_traffic {
+                *tally.trials.entry(verdict.name()).or_default() += 1;
+            }
+            let tried = cases.len() + of_traffic.len();
+            if tried > 0 {
+                println!("{name}: {tried} tried, {silent} silent");
+            }
+            if let Some(warnings) = self.sound_day(recipe, number).await? {
+                tally.sound_days += 1;
+                tally.false_warnings += warnings;
+            }
+            tally.tried += tried;
             tally.silent += silent;
         }
         ensure!(
-            tally.tried > 0,
+            tally.tried + tally.sound_days > 0,
             "no set-up has this recipe, case and way: see docs/internals/tests.md"
         );
         let is_part =
@@ -141,9 +158,9 @@ impl Misconfigure {
 }
 
 impl Tally {
-    /// Whether no set-up was silent.
+    /// Whether no set-up was silent, and sound traffic has raised no warning.
     pub fn is_good(&self) -> bool {
-        self.silent == 0
+        self.silent == 0 && self.false_warnings == 0
     }
 }
 
@@ -152,6 +169,7 @@ impl fmt::Display for Tally {
         let trials: Vec<String> =
             self.trials.iter().map(|(name, count)| format!("{count} {name}")).collect();
         writeln!(f, "trials: {}", trials.join(", "))?;
+        writeln!(f, "sound days: {}, {} warnings", self.sound_days, self.false_warnings)?;
         write!(f, "misconfigurations: {} tried, {} silent", self.tried, self.silent)
     }
 }

@@ -21,6 +21,8 @@ use tokio::task::JoinHandle;
 
 /// The header by which the API tells writes apart. No recipe reads it.
 pub(crate) const WRITE: &str = "X-Counted-As";
+/// With this header, the API refuses a request with that status, and executes nothing.
+pub(super) const REFUSE: &str = "X-Refuse-With";
 pub(crate) const GRPC: &str = "application/grpc";
 const RECEIPT: &str = "Idempotency-Receipt";
 
@@ -71,6 +73,9 @@ async fn execute(
     let (head, body) = request.into_parts();
     body.collect().await?;
     let write = head.headers.get(WRITE).context("not a write of the trial")?.to_str()?;
+    if let Some(status) = head.headers.get(REFUSE) {
+        return Ok(Response::builder().status(status.as_bytes()).body(Full::default().boxed())?);
+    }
     runs.send_modify(|runs| *runs.entry(write.to_owned()).or_default() += 1);
     let mut response = Response::builder();
     // Confirmed but never looked up, so that only the gateway prevents a second execution.

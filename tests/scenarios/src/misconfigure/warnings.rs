@@ -33,7 +33,7 @@ impl Warning {
     pub(super) fn fits(&self, damage: &Damage, former_store: Option<&str>) -> bool {
         let names = |name: &str| self.text.to_lowercase().contains(&name.to_lowercase());
         let names_store = !self.is_of_new_store() && self.names_folder(former_store);
-        let ran_twice = self.code.starts_with("ran-twice");
+        let ran_twice = ["ran-twice", "unused-key"].iter().any(|code| self.code.starts_with(code));
         let is_unguarded = self.code == "guard-removed";
         let finds_nothing = NOT_FOUND.contains(&self.code.as_str());
         match damage {

@@ -10,4 +10,5 @@ fn a_damaged_set_up_of_any_recipe_is_refused_protects_or_is_named() {
     let output = operator::run(harness.args(["misconfigure", "seed=4", "case=quick"]));
     let is_good = output.code == Some(0) && output.out.ends_with(" tried, 0 silent\n");
     assert!(is_good, "{}{}", output.out, output.err);
+    assert!(output.out.contains("\nsound days: 3, 0 warnings\n"), "{}", output.out);
 }
