@@ -1,10 +1,12 @@
 //! Compares the results of two fresh instances of a plugin.
 
-use oncegate_plugin_host::DeriveError;
+use oncegate_plugin_host::internal::failure_text;
+use oncegate_plugin_host::{DeriveError, Plugin};
 use serde_json::{Value, json};
 
 /// The common result of two instances, or the failure as JSON.
 pub(crate) fn same_result<T: PartialEq>(
+    plugin: &Plugin,
     first: Result<T, DeriveError>,
     second: Result<T, DeriveError>,
 ) -> Result<T, Value> {
@@ -14,7 +16,12 @@ pub(crate) fn same_result<T: PartialEq>(
             Err(json!({ "failed": "two fresh instances disagree: it is not a pure function" }))
         }
         (Err(error), _) | (_, Err(error)) => {
-            Err(json!({ "failed": error.to_string(), "code": error.code() }))
+            let flag = if error == DeriveError::TimedOut {
+                "; this command has `--wall-time`"
+            } else {
+                ""
+            };
+            Err(json!({ "failed": failure_text(plugin, &error) + flag, "code": error.code() }))
         }
     }
 }

@@ -1,4 +1,5 @@
-//! The user's compile cache, which makes the second command on a component quick.
+//! The user's compile cache, which makes the second command on a component quick. A gateway without
+//! `[plugin_cache]` uses it too.
 //!
 //! It is in `$XDG_CACHE_HOME` or `~/.cache`. Its files hold machine code, and caches get restored
 //! from elsewhere. So each file is authenticated with a secret in another place, `$XDG_STATE_HOME`
@@ -6,8 +7,8 @@
 //!
 //! Without a home directory there is no cache. An error of the cache never fails a command.
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, Write};
+use std::fs::{self, DirBuilder, File, Metadata, OpenOptions};
+use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -16,7 +17,7 @@ use oncegate_core::{hex, unhex};
 use oncegate_plugin_host::CompileCache;
 use sha2::{Digest, Sha256};
 
-/// All files together. Python's largest has 60 MB.
+/// All files together. Those of a Python plugin have about 120 MB.
 const BYTES_MAX: u64 = 1024 * 1024 * 1024;
 const SECRET_BYTES: usize = 32;
 
@@ -40,6 +41,7 @@ impl UserCache {
     fn at(directory: PathBuf, state: &Path) -> io::Result<Self> {
         let private = |path: &Path| DirBuilder::new().recursive(true).mode(0o700).create(path);
         private(state)?;
+        check_owner(&fs::metadata(state)?)?;
         private(&directory)?;
         let secret = secret(&state.join("plugin-cache.secret"))?;
         Ok(Self(CompileCache { directory, secret }))
@@ -138,16 +140,28 @@ fn secret(path: &Path) -> io::Result<Vec<u8>> {
 }
 
 fn read_secret(path: &Path) -> io::Result<Option<Vec<u8>>> {
-    let metadata = match fs::metadata(path) {
-        Ok(metadata) => metadata,
+    let mut file = match File::open(path) {
+        Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(error),
     };
+    let metadata = file.metadata()?;
+    check_owner(&metadata)?;
     if metadata.mode() & 0o077 == 0 && metadata.len() == SECRET_BYTES as u64 {
-        return fs::read(path).map(Some);
+        let mut secret = vec![0; SECRET_BYTES];
+        return file.read_exact(&mut secret).map(|()| Some(secret));
     }
     fs::remove_file(path)?;
     Ok(None)
+}
+
+/// Under `sudo`, the home directory can be that of another user. Whoever knows the secret can run
+/// code in this process, so it must be the secret of the process's own user.
+fn check_owner(metadata: &Metadata) -> io::Result<()> {
+    match metadata.uid() == nix::unistd::geteuid().as_raw() {
+        true => Ok(()),
+        false => Err(io::Error::other("the secret belongs to another user")),
+    }
 }
 
 #[cfg(test)]
@@ -174,6 +188,20 @@ mod tests {
         fs::set_permissions(&path, fs::Permissions::from_mode(0o644)).expect("changed");
         assert_ne!(cache(root.path()).settings().secret, first.secret);
         assert_eq!(mode(&path), 0o600);
+    }
+
+    #[test]
+    fn the_secret_of_another_user_is_not_used() {
+        let root = tempfile::tempdir().expect("a directory");
+        cache(root.path());
+        let mut state = root.path().join("state");
+        // Only root can give a file away. For other users, the root directory is someone else's.
+        if std::os::unix::fs::chown(state.join("plugin-cache.secret"), Some(65_534), None).is_err()
+        {
+            state = PathBuf::from("/");
+        }
+        let refused = UserCache::at(root.path().join("cache"), &state).err().expect("an error");
+        assert_eq!(refused.to_string(), "the secret belongs to another user");
     }
 
     #[test]

@@ -103,14 +103,10 @@ impl Check {
     }
 }
 
-/// Evaluates the requests that have a recorded response or refusal. Prints each failure, and returns their
-/// number.
+/// Evaluates the requests. Prints each failure, and returns their number.
 async fn failures(plugin: &Plugin, requests: &[RecordedRequest]) -> usize {
     let mut failures = 0;
-    let has_response = |recorded: &&RecordedRequest| {
-        recorded.answer.is_some() || recorded.probe.is_some() || recorded.refusal.is_some()
-    };
-    for recorded in requests.iter().filter(has_response) {
+    for recorded in requests {
         let json = evaluate(plugin, recorded).await.json;
         let optional = ["settle", "probe", "interpret", "refuse", "remember", "adapt"];
         let optional = optional.map(|question| (question, &json[question]));

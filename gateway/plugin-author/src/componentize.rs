@@ -48,7 +48,7 @@ impl Componentize {
 }
 
 fn component(mut module: Vec<u8>, world: &str) -> anyhow::Result<Vec<u8>> {
-    // Generated bindings embed the interface in the module. Go and AssemblyScript cannot.
+    // Generated bindings embed the interface in the module. Go, Kotlin and AssemblyScript cannot.
     let (without_metadata, _) = metadata::decode(&module)?;
     if without_metadata.is_none() {
         let (resolve, world) = interface::world(world)?;

@@ -27,6 +27,7 @@ mod protocol;
 mod push;
 mod recorded;
 mod requests;
+mod retention;
 mod run;
 mod same_keys;
 mod shown;
@@ -46,7 +47,7 @@ pub const EXAMPLES: &str = "\
 Examples:
   oncegate plugin new --lang go order-key
       A plugin to begin from, with a policy; prints what builds and tries it. Languages: rust, go,
-      typescript, javascript, python, c, cpp, zig, assemblyscript.
+      typescript, javascript, python, kotlin, c, cpp, zig, assemblyscript.
   oncegate plugin dev order-key
       Builds it with the commands of its README.md, and asks it about requests.jsonl: again each time you
       save a file. Shows which keys, fingerprints and refusals have changed. Ctrl-C ends it.
@@ -62,6 +63,7 @@ Examples:
       {\"method\":\"POST\",\"url\":\"/v1/orders?x=1\",\"headers\":[[\"X-Order\",\"17\"]],\"body\":\"{}\"}
       With \"answer\":{\"status\":402} it also shows what `settle`, `interpret` and `adapt` make of that
       answer, and with \"refusal\":{\"status\":409,\"code\":\"in-progress\"} what `refuse` writes.
+      With --policy policy.toml it shows the retention that the request's route applies.
   oncegate plugin compare order-key.wasm order-key-2.wasm requests.jsonl
       Whether a new version makes the same keys, and what else is another. If all records are found,
       it prints the lines with which a policy replaces the old version. Exit code 1 if not.

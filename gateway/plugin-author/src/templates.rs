@@ -13,6 +13,7 @@ pub(crate) enum Language {
     #[value(name = "javascript", alias = "js")]
     JavaScript,
     Python,
+    Kotlin,
     C,
     #[value(alias = "c++")]
     Cpp,
@@ -101,6 +102,7 @@ impl Language {
             | Self::TypeScript
             | Self::JavaScript
             | Self::Python
+            | Self::Kotlin
             | Self::Cpp
             | Self::Zig
             | Self::AssemblyScript => return None,
@@ -119,13 +121,18 @@ impl Language {
             ),
             Self::TypeScript => template!(
                 "typescript": "README.md", "package.json", "tsconfig.json", "types/oncegate.d.ts",
-                "src/plugin.ts", "src/exact.ts", "src/exact.test.ts"
+                "src/plugin.ts", "src/exact.ts", "src/exact.test.ts", "src/text.ts"
             ),
             Self::JavaScript => template!(
-                "javascript": "README.md", "package.json", "plugin.js", "exact.js", "exact.test.js"
+                "javascript": "README.md", "package.json", "plugin.js", "exact.js", "exact.test.js",
+                "text.js"
             ),
             Self::Python => template!(
-                "python": "README.md", "requirements.txt", "plugin.py", "explain.py"
+                "python": "README.md", "requirements.txt", "plugin.py", "explain.py", "preload.py"
+            ),
+            Self::Kotlin => template!(
+                "kotlin": "README.md", "pom.xml", "src/Plugin.kt", "src/gateway/Exports.kt",
+                "src/gateway/Imports.kt", "src/gateway/Memory.kt", "src/gateway/Types.kt"
             ),
             Self::C => {
                 template!("c": "README.md", "plugin.c")
@@ -152,6 +159,7 @@ impl Language {
             | Self::TypeScript
             | Self::JavaScript
             | Self::Python
+            | Self::Kotlin
             | Self::AssemblyScript => &[],
         }
     }

@@ -3,7 +3,7 @@
 //! Compiling takes milliseconds to seconds. So the same bytes are compiled once, however many
 //! routes or generations use them, also when they are loaded concurrently. Entries are weak
 //! references: the code is freed with the last plugin that uses it, so reloads do not grow the
-//! process. `compile_cache` keeps compiled functions across restarts.
+//! process. `compile_cache` keeps compiled code across restarts.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Weak};
@@ -101,9 +101,12 @@ impl Catalog {
         origin: Origin,
     ) -> Result<CompiledComponent, LoadError> {
         let (linker, cache) = (self.linker.clone(), self.cache.clone());
-        let functions = self.functions(&digest);
-        let compiling =
-            move || cache.compile(&functions, origin, || compile(linker, digest, &bytes, wasi));
+        let compiling = move || {
+            let engine = linker.engine();
+            let compile = || component(engine, &bytes, origin);
+            let component = cache.component(engine, &digest, &bytes, origin, compile)?;
+            link(linker, digest, &component, wasi)
+        };
         // The compiler cannot be interrupted: after a timeout it runs on, and its result is
         // dropped.
         match timeout(self.compile_time, tokio::task::spawn_blocking(compiling)).await {
@@ -166,19 +169,19 @@ fn is_used(entry: &Arc<Entry>) -> bool {
     Arc::strong_count(entry) > 1 || entry.try_lock().is_ok_and(|weak| weak.strong_count() > 0)
 }
 
-fn compile(
+/// Checks a component's imports and exports, and links it.
+fn link(
     mut linker: Linker<HostState>,
     digest: ContentDigest,
-    bytes: &[u8],
+    component: &Component,
     wasi: Wasi,
 ) -> Result<CompiledComponent, LoadError> {
-    let component = component(linker.engine(), bytes)?;
-    imports::check_imports(linker.engine(), &component, wasi)?;
+    imports::check_imports(linker.engine(), component, wasi)?;
     let wrong_interface = |error: wasmtime::Error| LoadError::WrongInterface(format!("{error:#}"));
     if wasi == Wasi::Frozen {
-        wasi::link(&mut linker, &component).map_err(wrong_interface)?;
+        wasi::link(&mut linker, component).map_err(wrong_interface)?;
     }
-    let pre = linker.instantiate_pre(&component).map_err(wrong_interface)?;
+    let pre = linker.instantiate_pre(component).map_err(wrong_interface)?;
     let exports = GuestIndices::new(&pre).map_err(wrong_interface)?;
     let has = |name: &str| component.get_export_index(None, name).is_some();
     if has("ask") != has("judge") {
@@ -212,9 +215,12 @@ pub(crate) fn check_kind(bytes: &[u8]) -> Result<(), LoadError> {
 }
 
 /// Compiles a component, unless that would be too expensive.
-fn component(engine: &Engine, bytes: &[u8]) -> Result<Component, LoadError> {
+fn component(engine: &Engine, bytes: &[u8], origin: Origin) -> Result<Component, LoadError> {
     check_kind(bytes)?;
     let failed = |why: String| LoadError::Compile(why);
-    compile_cost::check(bytes).map_err(failed)?;
+    // A snapshot has the code of its original, which was checked.
+    if matches!(origin, Origin::Author) {
+        compile_cost::check(bytes).map_err(failed)?;
+    }
     Component::new(engine, bytes).map_err(|error| failed(format!("{error:#}")))
 }

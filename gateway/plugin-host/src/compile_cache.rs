@@ -1,22 +1,19 @@
-//! A cache of compiled functions, so that a restart does not compile everything again.
+//! The cache of compiled code: whole components for a restart, and single functions for a component
+//! that is similar to an earlier one.
 //!
-//! **The cache files hold machine code, and only their HMAC protects the process.** Cranelift looks
-//! a function up by a hash of its input and the compiler's settings. It checks the entry's version
-//! marker, but not the code. Whoever can forge a file can run code in the gateway.
+//! **The cache files hold machine code, and only their HMAC protects the process.** Neither wasmtime
+//! nor Cranelift checks the code. Whoever can forge a file can run code in the gateway.
 //!
 //! The HMAC covers a file's name and content, under a key that is not in the directory. A file that
 //! was changed, truncated, renamed or written under another key is logged, counted and replaced.
 //! The HMAC does not detect an older file of the same name, but that holds code of the same
 //! component from the same compiler.
 //!
-//! The cache stores single functions (Cranelift's incremental cache), not whole components. Loading
-//! a whole precompiled component would need an `unsafe` call, and this crate has none; that does
-//! not make the files more trustworthy. The price is that a restart still parses and links each
-//! component: it saves most of the time, not all.
-//!
-//! One file for each component and engine: `{component's SHA-256}-{engine's hash}.functions`. While
-//! a component is loading, its functions are also in memory, with or without a directory. So its
-//! snapshot (see `snapshot`) reuses them.
+//! A whole component (see `precompiled`) loads without the compiler. Single functions (Cranelift's
+//! incremental cache) save only about half of the time, because each is still translated to find
+//! its key. They are in one file for each component and engine:
+//! `{component's SHA-256}-{engine's hash}.functions`. While a component is loading, its functions
+//! are also in memory, with or without a directory. So its snapshot (see `snapshot`) reuses them.
 //!
 //! A new build of a plugin shares most functions with the previous one. After
 //! [`Host::reuse_functions_of`](crate::Host::reuse_functions_of), only changed ones are compiled.
@@ -31,11 +28,13 @@ use std::time::Instant;
 use oncegate_core::hex;
 use parking_lot::{Mutex, MutexGuard};
 use sha2::{Digest, Sha256};
+use wasmtime::component::Component;
 use wasmtime::{CacheStore, Engine};
 
 use crate::compile_files::CacheDirectory;
 pub use crate::compile_files::{CacheCounts, CompileCache};
 use crate::function_pack::{FunctionKey, FunctionPack};
+use crate::precompiled::Precompiled;
 use crate::source::{ContentDigest, Origin};
 
 /// A file is not rewritten if it lacks at most one in this many functions.
@@ -95,10 +94,34 @@ impl FunctionCache {
         functions
     }
 
+    /// The compiled form of `bytes`: from the disk, or else from `compile`. `digest` is that of the
+    /// author's component.
+    pub(crate) fn component<E>(
+        &self,
+        engine: &Engine,
+        digest: &ContentDigest,
+        bytes: &[u8],
+        origin: Origin,
+        compile: impl FnOnce() -> Result<Component, E>,
+    ) -> Result<Component, E> {
+        let functions = self.functions(engine, digest);
+        let Some(directory) = &self.directory else {
+            return self.compile(&functions, origin, compile);
+        };
+        let precompiled = Precompiled::new(directory, &name_prefix(engine, digest), bytes);
+        if let Some(component) = precompiled.load(engine) {
+            if matches!(origin, Origin::Author) {
+                directory.count_compilation(true);
+            }
+            return Ok(component);
+        }
+        self.compile(&functions, origin, compile).inspect(|component| precompiled.store(component))
+    }
+
     /// Runs `compile` with `functions` as the compiler's cache, and adds new functions to them.
     ///
     /// A snapshot shares most functions with its original, so it is not counted as a hit or miss.
-    pub(crate) fn compile<T, E>(
+    fn compile<T, E>(
         &self,
         functions: &Arc<Functions>,
         origin: Origin,
@@ -128,15 +151,17 @@ impl FunctionCache {
 
     fn file(&self, engine: &Engine, digest: &ContentDigest) -> Option<CacheFile> {
         let directory = self.directory.clone()?;
-        Some(CacheFile { directory, name: file_name(engine, digest), functions: OnceLock::new() })
+        let name = format!("{}.functions", name_prefix(engine, digest));
+        Some(CacheFile { directory, name, functions: OnceLock::new() })
     }
 }
 
-fn file_name(engine: &Engine, digest: &ContentDigest) -> String {
+/// How the names of a component's files begin.
+fn name_prefix(engine: &Engine, digest: &ContentDigest) -> String {
     let mut compatible = Sha256Hasher(Sha256::new());
     engine.precompile_compatibility_hash().hash(&mut compatible);
     let engine: [u8; 32] = compatible.0.finalize().into();
-    format!("{}-{}.functions", hex(digest), hex(&engine[..8]))
+    format!("{}-{}", hex(digest), hex(&engine[..8]))
 }
 
 /// A hasher that is stable across runs, unlike those of the standard library.
@@ -162,7 +187,7 @@ struct CacheFile {
 
 impl CacheFile {
     fn functions(&self) -> &FunctionPack {
-        self.functions.get_or_init(|| self.directory.read(&self.name))
+        self.functions.get_or_init(|| self.directory.read_functions(&self.name))
     }
 }
 
@@ -236,7 +261,8 @@ impl Drop for Functions {
             state.borrowed.iter().filter_map(entry)
         });
         let new = state.functions.iter().map(|(key, function)| (key, function.as_slice()));
-        file.directory.write(&file.name, file.functions().iter().chain(previous).chain(new));
+        file.directory
+            .write_functions(&file.name, file.functions().iter().chain(previous).chain(new));
     }
 }
 

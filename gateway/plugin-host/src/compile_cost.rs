@@ -166,21 +166,51 @@ fn read(payload: &Payload<'_>, levels: &[Level]) -> wasmparser::Result<Option<Le
     Ok(Some(found))
 }
 
-/// Locals times branches: the compiler follows every local through every branch.
+/// Locals times branches: the compiler follows every local through every branch. In a `try_table`,
+/// each call is a branch too. It also lists the locals that hold references wherever garbage may be
+/// collected.
 fn cost(body: &FunctionBody<'_>) -> wasmparser::Result<u64> {
-    let mut locals = 0_u64;
+    let (mut locals, mut references) = (0_u64, 0_u64);
     for group in body.get_locals_reader()? {
-        locals += u64::from(group?.0);
+        let (count, kind) = group?;
+        locals += u64::from(count);
+        references += if kind.is_reference_type() { u64::from(count) } else { 0 };
     }
-    let mut branches = 0_u64;
+    let (mut branches, mut collections) = (0_u64, 0_u64);
+    // For each open block, the handlers of exceptions that are active in it.
+    let mut handlers: Vec<u64> = Vec::new();
     for operator in body.get_operators_reader()? {
-        branches += match operator? {
-            Operator::Block { .. } | Operator::Loop { .. } | Operator::If { .. } => 1,
-            Operator::BrTable { targets } => u64::from(targets.len()),
-            _ => 0,
-        };
+        let active = handlers.last().copied().unwrap_or(0);
+        match operator? {
+            Operator::Block { .. } | Operator::Loop { .. } | Operator::If { .. } => {
+                handlers.push(active);
+                branches += 1;
+            }
+            Operator::TryTable { try_table } => {
+                handlers.push(active + try_table.catches.len() as u64);
+                branches += 1;
+            }
+            Operator::End => drop(handlers.pop()),
+            Operator::BrTable { targets } => branches += u64::from(targets.len()),
+            Operator::Call { .. }
+            | Operator::CallIndirect { .. }
+            | Operator::CallRef { .. }
+            | Operator::Throw { .. }
+            | Operator::ThrowRef => {
+                branches = branches.saturating_add(active);
+                collections += 1;
+            }
+            Operator::StructNew { .. }
+            | Operator::StructNewDefault { .. }
+            | Operator::ArrayNew { .. }
+            | Operator::ArrayNewDefault { .. }
+            | Operator::ArrayNewFixed { .. }
+            | Operator::ArrayNewData { .. }
+            | Operator::ArrayNewElem { .. } => collections += 1,
+            _ => {}
+        }
     }
-    Ok(locals.saturating_mul(branches))
+    Ok(locals.saturating_mul(branches).saturating_add(references.saturating_mul(collections)))
 }
 
 #[cfg(test)]
@@ -213,6 +243,19 @@ mod tests {
         assert_eq!(function(2000, 2000), Ok(()));
         let refused = function(2001, 2000).expect_err("too much");
         assert!(refused.contains("4002000 times"), "{refused}");
+    }
+
+    #[test]
+    fn calls_count_beside_references_and_under_handlers_of_exceptions() {
+        let function = |kind: &str, around: &str| {
+            let (locals, calls) = (format!(" {kind}").repeat(2001), "(call 0)".repeat(2000));
+            let text =
+                format!("(component (core module (func (local{locals}) ({around} {calls}))))");
+            check(&wat::parse_str(text).expect("a component"))
+        };
+        assert_eq!(function("i32", "block"), Ok(()));
+        assert!(function("anyref", "block").is_err());
+        assert!(function("i32", "try_table (catch_all 0)").is_err());
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -28,7 +29,7 @@ pub struct CompileCache {
 /// Statistics of the cache since the start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CacheCounts {
-    /// Components of which at least half the functions came from the disk.
+    /// Components that came from the disk: whole, or at least half of their functions.
     pub hits: u64,
     /// Components that were compiled and written.
     pub misses: u64,
@@ -36,6 +37,16 @@ pub struct CacheCounts {
     pub rejected: u64,
     /// Files that could not be read or written.
     pub failures: u64,
+}
+
+/// The content of a file whose HMAC was verified. Only [`CacheDirectory`] can make one.
+pub(crate) struct Authentic(Vec<u8>);
+
+impl Authentic {
+    /// What was written, without the HMAC.
+    pub(crate) fn body(&self) -> &[u8] {
+        &self.0[MAC_BYTES..]
+    }
 }
 
 /// The cache directory and its statistics.
@@ -67,43 +78,48 @@ impl CacheDirectory {
         count(if is_hit { &self.hits } else { &self.misses });
     }
 
-    /// The functions in a file. Empty after any error: disk trouble must not stop a plugin from
-    /// loading.
-    pub(crate) fn read(&self, name: &str) -> FunctionPack {
+    /// `None` after any error: disk trouble must not stop a plugin from loading.
+    pub(crate) fn read(&self, name: &str) -> Option<Authentic> {
         let path = self.settings.directory.join(name);
         let content = match read_bounded(&path) {
             Ok(content) => content,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return FunctionPack::default();
-            }
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
             Err(error) => {
                 self.report_failure(&path, &error);
-                return FunctionPack::default();
+                return None;
             }
         };
-        let is_authentic = self.is_authentic(name, &content);
-        let checked = is_authentic.then(|| FunctionPack::new(content, MAC_BYTES)).flatten();
-        checked.unwrap_or_else(|| {
-            count(&self.rejected);
-            tracing::error!(
-                file = %path.display(),
-                "a file of the plugin cache is not what this gateway wrote: not used, compiled anew"
-            );
-            FunctionPack::default()
-        })
+        if self.is_authentic(name, &content) {
+            return Some(Authentic(content));
+        }
+        count(&self.rejected);
+        tracing::error!(
+            file = %path.display(),
+            "a file of the plugin cache is not what this gateway wrote: not used, compiled anew"
+        );
+        None
     }
 
-    pub(crate) fn write<'f>(
+    /// The functions in a file. Empty after any error.
+    pub(crate) fn read_functions(&self, name: &str) -> FunctionPack {
+        self.read(name).and_then(|file| FunctionPack::new(file.0, MAC_BYTES)).unwrap_or_default()
+    }
+
+    pub(crate) fn write_functions<'f>(
         &self,
         name: &str,
         functions: impl Iterator<Item = (&'f FunctionKey, &'f [u8])>,
     ) {
+        let mut body = Vec::new();
+        pack(&mut body, functions);
+        self.write(name, &body, 0o666);
+    }
+
+    /// Writes the HMAC and the body into a file with these permissions, less the umask.
+    pub(crate) fn write(&self, name: &str, body: &[u8], mode: u32) {
         let path = self.settings.directory.join(name);
-        let mut file = vec![0; MAC_BYTES];
-        pack(&mut file, functions);
-        let (head, body) = file.split_at_mut(MAC_BYTES);
-        head.copy_from_slice(&self.mac(name, body).finalize().into_bytes());
-        if let Err(error) = write_atomically(&self.settings.directory, &path, &file) {
+        let mac = self.mac(name, body).finalize().into_bytes();
+        if let Err(error) = write_atomically(&self.settings.directory, &path, [&mac, body], mode) {
             self.report_failure(&path, &error);
         }
     }
@@ -146,14 +162,19 @@ fn read_bounded(path: &Path) -> io::Result<Vec<u8>> {
 }
 
 /// Writes through a temporary file, so that other processes never see a partial one.
-fn write_atomically(directory: &Path, path: &Path, content: &[u8]) -> io::Result<()> {
+fn write_atomically(
+    directory: &Path,
+    path: &Path,
+    content: [&[u8]; 2],
+    mode: u32,
+) -> io::Result<()> {
     static WRITES: AtomicU64 = AtomicU64::new(0);
     fs::create_dir_all(directory)?;
     let number = WRITES.fetch_add(1, Ordering::Relaxed);
     let temporary = path.with_extension(format!("{}-{number}.tmp", std::process::id()));
     let mut options = OpenOptions::new();
-    let file = options.write(true).create_new(true).open(&temporary);
-    let result = file.and_then(|mut file| file.write_all(content));
+    let file = options.write(true).create_new(true).mode(mode).open(&temporary);
+    let result = file.and_then(|mut file| content.iter().try_for_each(|part| file.write_all(part)));
     let result = result.and_then(|()| fs::rename(&temporary, path));
     if result.is_err() {
         // It may never have existed.

@@ -1,8 +1,8 @@
 //! The settings of the wasmtime engine, each with its reason.
 
 use wasmtime::{
-    Config, Enabled, Engine, InstanceAllocationStrategy, OptLevel, PoolingAllocationConfig, Store,
-    Strategy,
+    Collector, Config, Enabled, Engine, InstanceAllocationStrategy, OptLevel,
+    PoolingAllocationConfig, Store, Strategy,
 };
 
 use crate::compile_cache::FunctionCache;
@@ -52,6 +52,9 @@ fn config(limits: &Limits) -> Config {
         // The same request must give the same key on every processor.
         .cranelift_nan_canonicalization(true)
         .relaxed_simd_deterministic(true)
+        // For guests with garbage collection or exceptions. The heap grows through the limiter of
+        // the memories, and a guest cannot observe a collection. This collector also frees cycles.
+        .collector(Collector::Copying)
         // Only debuggers and source locations need these. Traps and function names work without
         // them, and large components load faster.
         .native_unwind_info(false)
@@ -66,7 +69,7 @@ fn config(limits: &Limits) -> Config {
 }
 
 /// Selects Winch, a single-pass compiler that does not optimise. Its guests are stopped by fuel,
-/// not by epochs.
+/// not by epochs. It refuses garbage collection and exceptions.
 fn use_winch(config: &mut Config, limits: &Limits) {
     let stack = limits.stack_bytes * WINCH_STACK_FACTOR;
     config
@@ -94,9 +97,12 @@ fn pool(limits: &Limits) -> PoolingAllocationConfig {
     let mut pool = PoolingAllocationConfig::new();
     pool.total_component_instances(instances)
         .total_core_instances(instances.saturating_mul(CORE_INSTANCES_PER_COMPONENT))
+        // A garbage-collected heap takes one of these. Such guests have one memory besides, and
+        // a fourth slot for each instance would exceed the address space of some machines.
         .total_memories(instances.saturating_mul(MEMORIES_PER_COMPONENT))
         .total_tables(instances.saturating_mul(TABLES_PER_COMPONENT))
         .total_stacks(instances)
+        .total_gc_heaps(instances)
         .max_memories_per_component(MEMORIES_PER_COMPONENT)
         .max_tables_per_component(TABLES_PER_COMPONENT)
         .max_memory_size(limits.memory_bytes)

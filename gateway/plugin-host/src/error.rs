@@ -7,7 +7,7 @@ use std::fmt;
 use std::time::Duration;
 
 use oncegate_core::KeyError;
-use wasmtime::{PoolConcurrencyLimitError, Trap};
+use wasmtime::{GcHeapOutOfMemory, PoolConcurrencyLimitError, ThrownException, Trap};
 
 use crate::trap;
 
@@ -30,7 +30,7 @@ pub enum LoadError {
     },
     /// The component is over the size limit.
     #[error(
-        "the component has {bytes} bytes, at most {max} are allowed; strip debug information or raise the limit"
+        "the component has {bytes} bytes, at most {max} are allowed; strip debug information or raise `plugin_limits.component_size`"
     )]
     TooLarge {
         /// Its size.
@@ -40,7 +40,7 @@ pub enum LoadError {
     },
     /// A core module instead of a component.
     #[error(
-        "this is a core WebAssembly module, not a component; run `wasm-tools component new module.wasm -o plugin.wasm`"
+        "this is a core WebAssembly module, not a component; run `oncegate plugin componentize module.wasm -o plugin.wasm`"
     )]
     CoreModule,
     /// Not WebAssembly, or something this engine does not run.
@@ -154,13 +154,13 @@ pub enum DeriveError {
     #[error("the plugin trapped{}{_0}", if .0.is_empty() { "" } else { ": " })]
     Trapped(String),
     /// Out of time.
-    #[error("the plugin took longer than it may")]
+    #[error("the plugin exceeded its time limit (`plugin_limits.wall_time`)")]
     TimedOut,
     /// Out of memory.
-    #[error("the plugin asked for more memory than it may have")]
+    #[error("the plugin exceeded its memory limit (`plugin_limits.memory`)")]
     MemoryLimit,
     /// Too many calls of host functions.
-    #[error("the plugin called the gateway more often than it may")]
+    #[error("the plugin exceeded its limit of calls to the gateway")]
     HostCalls,
     /// Its exports have other types than the interface. Detected during loading.
     #[error("the plugin's exports are not those of the interface: {0}")]
@@ -220,13 +220,12 @@ impl DeriveError {
         if error.is::<PoolConcurrencyLimitError>() {
             return Self::Overloaded;
         }
-        match error.downcast_ref::<Trap>() {
+        let uncaught = error.is::<ThrownException>().then_some(Trap::UncaughtException);
+        match error.downcast_ref::<Trap>().copied().or(uncaught) {
             Some(Trap::Interrupt | Trap::OutOfFuel) => Self::TimedOut,
-            _ if memory_denied => Self::MemoryLimit,
-            Some(trap) => {
-                let reason = if last_error.is_empty() { trap::reason(*trap) } else { last_error };
-                Self::Trapped(trap::describe(error, reason))
-            }
+            Some(Trap::AllocationTooLarge) => Self::MemoryLimit,
+            _ if memory_denied || error.is::<GcHeapOutOfMemory<()>>() => Self::MemoryLimit,
+            Some(trap) => Self::Trapped(trap::explain(error, trap, last_error)),
             // The guest returned, or passed to the host, something that is not a value of the
             // interface: not UTF-8, a wild pointer, a case that does not exist, too many bytes.
             None => Self::InvalidOutput("not a value of the interface, or too large".into()),

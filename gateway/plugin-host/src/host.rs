@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::advice;
 use crate::compile_cache::{CacheCounts, CompileCache};
 use crate::error::LoadError;
 use crate::limits::Limits;
@@ -27,7 +28,8 @@ impl Host {
     /// Checks, compiles and configures a plugin, and tests it with sample requests. Compilation
     /// runs on the blocking pool, once for each content. An error leaves nothing behind.
     pub async fn load(&self, source: PluginSource) -> Result<Arc<Plugin>, LoadError> {
-        Plugin::load(&self.0, source).await.map(Arc::new)
+        let loaded = Plugin::load(&self.0, source).await;
+        loaded.map(Arc::new).map_err(|error| advice::for_load(error, &self.0.limits))
     }
 
     /// Lets compilations take functions from the cache file of a previous build, given the SHA-256

@@ -251,8 +251,9 @@ impl Drop for HostState {
     }
 }
 
-/// Limits the total size of an instance's memories and tables. It remembers a denial, because the
-/// trap that follows does not name the cause.
+/// Limits the total size of an instance's memories and tables. To wasmtime, the garbage-collected
+/// heap is one more memory. The limiter remembers a denial, because the trap that follows does not
+/// name the cause.
 pub(crate) struct MemoryLimiter {
     pub(crate) bytes: usize,
     max: usize,
@@ -685,11 +686,15 @@ pub(crate) fn is_plugin_interface(import: &str) -> bool {
 pub(crate) fn hint(import: &str) -> &'static str {
     if import.starts_with("oncegate:plugin/") {
         "build it against version 1 of the interface"
-    } else if import.starts_with("wasi:") {
+    } else if frozen::provides(import) {
         "build without WASI. Rust: target wasm32-unknown-unknown; componentize-js: `-d stdio random \
          clocks http fetch-event`; componentize-qjs and componentize-py: `--stub-wasi`; other \
-         toolchains: `wasm-tools component new --adapt` with an adapter that answers with \
-         constants. If it cannot be done, set `wasi = \"frozen\"` for the plugin (not for wasi:http)"
+         toolchains: build a core module, and run `oncegate plugin componentize` on it. If that \
+         is not possible, set `wasi = \"frozen\"` for the plugin (`oncegate plugin`: `--frozen-wasi`)"
+    } else if import.starts_with("wasi:") {
+        "even frozen WASI has only version 0.2 of cli, clocks, filesystem, io, random and sockets. \
+         Build for WASI 0.2 without this interface (componentize-js: `-d http fetch-event`), or \
+         build a core module, and run `oncegate plugin componentize` on it"
     } else {
         "remove it; plugins get the request, the body, tools and a log, nothing else"
     }

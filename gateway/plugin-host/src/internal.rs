@@ -1,6 +1,8 @@
 //! What the gateway's own crates share. These names may change in any release.
 
+use crate::advice;
 pub use crate::entries::{Entries, Hasher, Value};
+use crate::error::DeriveError;
 use crate::parts::Part;
 use crate::plugin::Plugin;
 use crate::request::{Parsers, Request};
@@ -9,6 +11,11 @@ pub use crate::view::{content_bytes, is_compressed};
 /// A warning for each kind of body of which the plugin has asked for more than it has read.
 pub fn cut_reads(plugin: &Plugin) -> impl Iterator<Item = &'static str> {
     plugin.cut_reads()
+}
+
+/// The message for a failed call of this plugin. It has the value of a limit that was exceeded.
+pub fn failure_text(plugin: &Plugin, error: &DeriveError) -> String {
+    advice::failure(error, plugin.limits())
 }
 
 /// The same request as 0.3.0 parses it, to find its records.

@@ -23,6 +23,7 @@
 //!
 //! Read `plugin` first (loading and calling), then `instance` (one call), then the modules above.
 
+mod advice;
 mod bindings;
 mod canonical;
 mod catalog;
@@ -67,6 +68,7 @@ mod part_error;
 mod parts;
 mod plain_key;
 mod plugin;
+mod precompiled;
 mod probing;
 mod protocol;
 mod request;

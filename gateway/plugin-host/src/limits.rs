@@ -5,7 +5,7 @@ use std::time::Duration;
 /// Resource limits, the same for every plugin of a host. Each field names its default.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// All memories of one instance together: 64 MiB.
+    /// All memories of one instance and its garbage-collected heap together: 64 MiB.
     pub memory_bytes: usize,
     /// Elements of all tables of one instance together: 20 000.
     pub table_elements: usize,

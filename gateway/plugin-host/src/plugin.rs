@@ -16,6 +16,7 @@ use crate::error::{DeriveError, LoadError};
 use crate::frozen::FrozenTime;
 use crate::health::{FailedCall, Health, HealthTracker};
 use crate::instance::Instance;
+use crate::limits::Limits;
 use crate::loading::{LoadedComponent, Loader};
 use crate::manifest::Manifest;
 use crate::plain_key::PlainKey;
@@ -90,6 +91,10 @@ impl Plugin {
         self.environment.warnings.list()
     }
 
+    pub(crate) fn limits(&self) -> &Limits {
+        &self.runtime.limits
+    }
+
     pub(crate) fn cut_reads(&self) -> impl Iterator<Item = &'static str> {
         self.environment.warnings.cut_reads()
     }
@@ -125,7 +130,7 @@ impl Plugin {
     }
 
     /// Decides about a request, in a fresh instance or, with `reuse`, in an idle one. One in
-    /// [`Limits::recheck_one_in`](crate::Limits) decisions is compared with that of a fresh
+    /// [`Limits::recheck_one_in`] decisions is compared with that of a fresh
     /// instance. An invalid key from the client gives a refusal.
     ///
     /// # Errors

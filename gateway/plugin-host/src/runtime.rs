@@ -41,7 +41,7 @@ impl Runtime {
     /// Starts the engine and its ticker.
     pub(crate) fn start(limits: Limits, cache: Option<CompileCache>) -> Result<Self, LoadError> {
         let failed = |error: wasmtime::Error| LoadError::Engine(format!("{error:#}"));
-        let cache = Arc::new(FunctionCache::new(cache));
+        let cache = Arc::new(FunctionCache::new(cache.filter(|_| !limits.hurries)));
         let engine = engine::start(&limits, &cache).map_err(failed)?;
         let ticker = Arc::new(Ticker::start(&engine).map_err(|error| failed(error.into()))?);
         let catalog = Catalog::new(&engine, cache, limits.compile_time).map_err(failed)?;

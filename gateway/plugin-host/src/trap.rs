@@ -25,10 +25,53 @@ const RUNTIME_PREFIXES: [&str; 16] = [
     "runtime/", "debug.", "builtin.", "abort", "__assert", "_Exit", "exit",
 ];
 
+/// Toolchains replace WASI with functions that trap. These are parts of their names, and what the
+/// plugin wanted.
+const WASI_STUBS: [(&str, &str); 6] = [
+    ("_clock_now", "it asked for the time, but a plugin has no clock"),
+    ("random_get_random", "it asked for random numbers, but a plugin has none"),
+    (
+        "preopens_get_directories",
+        "it opened a file, but a plugin has none. Python opens files to import a module, so import \
+         every module at the top of the plugin",
+    ),
+    ("stdout_get_stdout", "it printed, but a plugin has no standard output; use `log.write`"),
+    ("stderr_get_stderr", "it printed, but a plugin has no standard error; use `log.write`"),
+    ("instance_network", "it used the network, but a plugin has none"),
+];
+
+/// The reason for a trap and its location. `last_error` is what the guest logged last, or empty.
+pub(crate) fn explain(error: &wasmtime::Error, trap: Trap, last_error: &str) -> String {
+    let names = function_names(error);
+    let reason = match (last_error, trap) {
+        ("", Trap::UnreachableCodeReached) => abort_reason(names.first()),
+        ("", _) => reason(trap),
+        _ => last_error,
+    };
+    describe(error, reason)
+}
+
+/// The likely cause of the instruction `unreachable` in this function.
+fn abort_reason(function: Option<&String>) -> &'static str {
+    let Some(function) = function else {
+        // JavaScript's engine has no function names.
+        return "a panic, an abort or a failed assertion; or it asked for the time, random numbers \
+                or a file, which a plugin does not have";
+    };
+    let stub = WASI_STUBS.iter().find(|(name, _)| function.contains(name));
+    stub.map_or(reason(Trap::UnreachableCodeReached), |(_, wanted)| wanted)
+}
+
 /// The likely cause of a trap.
-pub(crate) fn reason(trap: Trap) -> &'static str {
+fn reason(trap: Trap) -> &'static str {
     match trap {
-        Trap::StackOverflow => "the stack is used up, as by a recursion without an end",
+        Trap::StackOverflow => {
+            "the stack is used up (`plugin_limits.stack`), as by a recursion without an end"
+        }
+        Trap::UncaughtException => "it did not catch an exception",
+        Trap::NullReference => "it used a null reference",
+        Trap::ArrayOutOfBounds => "it used an index outside of an array",
+        Trap::CastFailure => "it cast a reference to the wrong type",
         Trap::MemoryOutOfBounds | Trap::HeapMisaligned => {
             "it read or wrote outside of its memory, as with a wrong pointer or a recursion without an end"
         }
@@ -46,13 +89,17 @@ pub(crate) fn reason(trap: Trap) -> &'static str {
 
 /// The reason, followed by the location.
 pub(crate) fn describe(error: &wasmtime::Error, reason: &str) -> String {
-    let frames = error.downcast_ref::<WasmBacktrace>().map_or(&[][..], WasmBacktrace::frames);
-    let names: Vec<String> =
-        frames.iter().filter_map(|frame| frame.func_name().map(demangled)).collect();
+    let names = function_names(error);
     let location = location(&names).map(|location| format!(" ({location})")).unwrap_or_default();
     // Truncate the reason rather than the location.
     let reason_bytes_max = DESCRIPTION_BYTES_MAX.saturating_sub(location.len());
     one_line(one_line(reason.to_owned(), reason_bytes_max) + &location, DESCRIPTION_BYTES_MAX)
+}
+
+/// The function that trapped and its callers, as far as they have names.
+fn function_names(error: &wasmtime::Error) -> Vec<String> {
+    let frames = error.downcast_ref::<WasmBacktrace>().map_or(&[][..], WasmBacktrace::frames);
+    frames.iter().filter_map(|frame| frame.func_name().map(demangled)).collect()
 }
 
 /// `in a, called by b, c`, without the frames of the language runtime.
@@ -75,6 +122,15 @@ fn demangled(name: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_trap_in_a_stub_of_wasi_says_what_the_plugin_wanted() {
+        let reason = |function: &str| abort_reason(Some(&function.to_owned()));
+        assert!(reason("wall_clock_now").contains("no clock"));
+        assert!(reason("filesystem_preopens_get_directories").contains("import every module"));
+        assert_eq!(reason("key::order"), "a panic, an abort or a failed assertion");
+        assert!(abort_reason(None).contains("asked for the time"));
+    }
 
     #[test]
     fn the_first_function_of_the_author_is_named_and_who_called_it() {

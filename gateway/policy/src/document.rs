@@ -97,8 +97,8 @@ table! {
         "sealing_keys" => sealing_keys: Section<SealingKeysDocument> {},
         /// How much one plugin may take.
         "plugin_limits" => plugin_limits: Section<PluginLimitsDocument> { absent "its defaults"; },
-        /// A place for compiled plugins, so that a restart is fast.
-        "plugin_cache" => plugin_cache: Section<PluginCacheDocument> {},
+        /// A place for compiled plugins, so that a restart compiles nothing.
+        "plugin_cache" => plugin_cache: Section<PluginCacheDocument> { absent "the user's cache"; },
         /// How plugins with an `oci://` or `https://` address are downloaded and kept.
         "plugin_downloads" => plugin_downloads: Section<PluginDownloadsDocument> { absent "its defaults"; },
         /// How the gateway's own errors look, and where clients read about them.

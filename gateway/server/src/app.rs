@@ -18,6 +18,7 @@ use oncegate_config::secret::read_token_file;
 use oncegate_config::terminal::output;
 use oncegate_http::internal::start_tls;
 use oncegate_http::listener::{self, Limits, Server, Tls, sockets};
+use oncegate_plugin_host::CompileCache;
 use oncegate_policy::loading::LoadedConfig;
 use oncegate_policy::process::{AccessLogFormat, Drain, Settings};
 use sd_notify::NotifyState;
@@ -67,18 +68,20 @@ pub struct App {
 }
 
 /// Builds the gateway and starts to listen. `watched` are the policy files to reload, if there
-/// are any. SIGTERM or SIGINT ends the start with the error [`Interrupted`].
+/// are any. SIGTERM or SIGINT ends the start with the error [`Interrupted`]. `default_cache` gives
+/// the cache for compiled plugins if the settings name none.
 pub async fn start(
     loaded: LoadedConfig,
     watched: Option<WatchedFiles>,
     earlier: EarlierKeys,
+    default_cache: fn() -> Option<CompileCache>,
 ) -> anyhow::Result<App> {
     process::started();
     let mut signals = Signals::catch()?;
     let settings = loaded.settings.clone();
     let mut admin_port = AdminPort::open_if_free(&settings);
     let cores = cores::start(&settings).context("a thread for requests cannot be started")?;
-    let host = plugins::host(&settings)?;
+    let host = plugins::host_or_cache(&settings, default_cache)?;
     if let Some(watched) = &watched {
         // Watch before the plugins are read, so that no change to them is missed.
         let files = loaded.policy.files.clone();

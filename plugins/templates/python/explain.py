@@ -1,8 +1,12 @@
 """Tells the gateway why the plugin fails."""
 
+import sys
+import warnings
 from collections.abc import Callable
+from importlib.machinery import PathFinder
 from typing import ParamSpec, TypeVar
 
+import preload  # noqa: F401
 from componentize_py_types import Err
 from wit_world.imports import log
 
@@ -14,6 +18,10 @@ def explained(function: Callable[P, R]) -> Callable[P, R]:
     """Logs an uncaught exception. A trap has no message, so the gateway shows the last logged error."""
 
     def call(*args: P.args, **kwargs: P.kwargs) -> R:
+        if PathFinder in sys.meta_path:
+            # The build is over. Looking for a module's file or printing a warning would now trap.
+            sys.meta_path.remove(PathFinder)
+            warnings.showwarning = lambda message, *_: log.write(log.Level.WARN, str(message))
         try:
             return function(*args, **kwargs)
         except Err:
@@ -22,6 +30,8 @@ def explained(function: Callable[P, R]) -> Callable[P, R]:
             at, place = error.__traceback__, ""
             while at:
                 at, place = at.tb_next, f", in {at.tb_frame.f_code.co_name}, line {at.tb_lineno}"
+            if isinstance(error, ModuleNotFoundError):
+                place += f"; add `import {error.name}` at the top of plugin.py"
             log.write(log.Level.ERROR, f"{type(error).__name__}: {error}{place}")
             raise
 

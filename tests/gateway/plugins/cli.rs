@@ -166,7 +166,7 @@ fn check_says_what_is_wrong_and_how_to_fix_it() {
     let module = file(&directory, "core.wasm", b"\0asm\x01\0\0\0");
     for command in ["inspect", "check"] {
         let errors = refused(&[command, &module]);
-        assert!(errors.contains("core.wasm") && errors.contains("component new"), "{errors}");
+        assert!(errors.contains("core.wasm") && errors.contains("componentize"), "{errors}");
     }
     let nothing = file(&directory, "text.wasm", "hello");
     assert!(refused(&["check", &nothing]).contains("does not compile"));
@@ -336,7 +336,7 @@ fn new_writes_the_answers_templates() {
     assert!(errors.contains("the world `answers` of wit/plugin.wit"), "{errors}");
 }
 
-/// There is no generator for AssemblyScript, and the TypeScript engine comes with none.
+/// There is no generator for AssemblyScript or Kotlin, and the TypeScript engine comes with none.
 #[test]
 fn bindings_written_by_hand_have_every_function() {
     let text = |path: &str| std::fs::read_to_string(repository().join(path)).expect(path);
@@ -358,6 +358,11 @@ fn bindings_written_by_hand_have_every_function() {
         for name in &names {
             assert!(bindings.contains(&format!("export function {name}(")), "{name}");
         }
+    }
+    // Kotlin's own library has these two.
+    let kotlin = text("plugins/templates/kotlin/src/gateway/Imports.kt");
+    for name in names.iter().filter(|name| !["hex", "regexCaptures"].contains(&name.as_str())) {
+        assert!(kotlin.contains(&format!("    fun {name}(")), "{name}");
     }
 }
 

@@ -28,10 +28,10 @@ build() { # version, commit
       xargs -0 cp -a --update --parents --reflink=auto -t "$work/target/debug")
   fi
 
-  # 0.1.0 does not use these two features. Without them the whole plugin engine would be compiled again.
+  # 0.1.0 does not use these features, and later releases lack some. Without them the whole plugin engine would be compiled again.
   (cd "$work/source" && CARGO_TARGET_DIR=$work/target CARGO_INCREMENTAL=0 \
     "${CARGO:-cargo}" build --locked --workspace --bin "$program" --config "$work/profile.toml" \
-    --features wasmtime/winch,wasmparser/hash-collections)
+    --features wasmtime/winch,wasmtime/gc,wasmtime/gc-copying,wasmparser/hash-collections)
   mv "$work/target/debug/$program" "$target/releases/$2/$program"
 }
 

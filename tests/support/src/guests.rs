@@ -5,8 +5,18 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 /// Every language of `oncegate plugin new`.
-pub const LANGUAGES: [&str; 9] =
-    ["rust", "go", "typescript", "javascript", "python", "c", "cpp", "zig", "assemblyscript"];
+pub const LANGUAGES: [&str; 10] = [
+    "rust",
+    "go",
+    "typescript",
+    "javascript",
+    "python",
+    "kotlin",
+    "c",
+    "cpp",
+    "zig",
+    "assemblyscript",
+];
 
 /// The component of the guest that misbehaves on request: `config.behaviour` is what it does,
 /// on requests that carry the header `config.when_header`.

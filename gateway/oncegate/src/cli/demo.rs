@@ -63,7 +63,7 @@ pub(super) async fn run(demo: Demo) -> Result<(), Failure> {
     let store = format!("embedded:{}", demo.dir.join("store").display());
     let overrides = Overrides { listen: Some(demo.listen), store: Some(store) };
     let (loaded, watched) = load_watched(&policies, overrides)?;
-    let app = start(loaded, Some(watched), EarlierKeys::Count).await?;
+    let app = start(loaded, Some(watched), EarlierKeys::Count, || None).await?;
     announce(&app)?;
     let mut out = output();
     print_commands(&mut out, app.address, &policies)?;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use clap::Args;
 use oncegate_config::error::{Problem, Problems};
 use oncegate_config::layers::Environment;
+use oncegate_plugin_author::user_compile_cache;
 use oncegate_policy::init::parse_upstream;
 use oncegate_policy::loading;
 use oncegate_policy::loading::{Quick, QuickLimits};
@@ -99,7 +100,7 @@ pub(super) async fn run(serve: Serve) -> Result<(), Failure> {
         tracing::warn!(%warning, "policy");
     }
     let earlier = if serve.forget_earlier_keys { EarlierKeys::Forget } else { EarlierKeys::Count };
-    let app = match log_if_slow(start(loaded, watched, earlier)).await {
+    let app = match log_if_slow(start(loaded, watched, earlier, user_compile_cache)).await {
         Err(error) if error.is::<Interrupted>() => {
             tracing::info!("{error}");
             return Ok(());

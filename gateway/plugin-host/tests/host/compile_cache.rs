@@ -1,13 +1,14 @@
 //! The compile cache: authentic files are used, and all others are rejected.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use oncegate_plugin_host::{CacheCounts, CompileCache, Decision, Host, Limits, PluginSource};
 use sha2::{Digest, Sha256};
 
-use crate::support::{host_with, load, post, source};
+use crate::support::{load, post, source};
 
 const KEY: &[u8] = b"a key that is not in the directory";
 
@@ -21,11 +22,17 @@ impl Directory {
         Self(path)
     }
 
-    fn files(&self) -> Vec<PathBuf> {
+    /// The files with whole components, or with single functions.
+    fn files(&self, extension: &str) -> Vec<PathBuf> {
         let entries = fs::read_dir(&self.0).expect("a directory");
         let mut files: Vec<_> = entries.map(|entry| entry.expect("an entry").path()).collect();
+        files.retain(|file| file.extension().is_some_and(|end| end == extension));
         files.sort();
         files
+    }
+
+    fn remove(&self, extension: &str) {
+        self.files(extension).iter().for_each(|file| fs::remove_file(file).expect("removed"));
     }
 }
 
@@ -51,12 +58,43 @@ fn counts(hits: u64, misses: u64, rejected: u64, failures: u64) -> CacheCounts {
 }
 
 #[tokio::test]
-async fn a_restart_finds_compiled_code_on_the_disk() {
+async fn a_restart_compiles_nothing() {
     let directory = Directory::new("restart");
     assert_eq!(run(&directory.0, KEY).await, counts(0, 1, 0, 0));
-    assert_eq!(directory.files().len(), 1);
+    let components = directory.files("component");
+    assert_eq!(components.len(), 2, "the component and its snapshot");
+    let mode = fs::metadata(&components[0]).expect("there").permissions().mode();
+    assert_eq!(mode & 0o077, 0, "a snapshot holds the configuration");
+    // Any compilation would write this file again.
+    directory.remove("functions");
     assert_eq!(run(&directory.0, KEY).await, counts(1, 0, 0, 0));
-    assert_eq!(directory.files().len(), 1);
+    assert_eq!((directory.files("functions"), directory.files("component")), (vec![], components));
+}
+
+#[tokio::test]
+async fn a_modified_or_renamed_component_is_never_loaded() {
+    let directory = Directory::new("components");
+    run(&directory.0, KEY).await;
+    let files = directory.files("component");
+    let good = [0, 1].map(|index| fs::read(&files[index]).expect("readable"));
+    let mut flipped = good[0].clone();
+    flipped[good[0].len() / 2] ^= 1;
+    for bad in [&flipped[..], &good[0][..good[0].len() - 1], &good[0][32..], &good[1], b""] {
+        fs::write(&files[0], bad).expect("writable");
+        assert_eq!(run(&directory.0, KEY).await.rejected, 1);
+        assert_eq!(run(&directory.0, KEY).await, counts(1, 0, 0, 0), "replaced by a good one");
+    }
+}
+
+#[tokio::test]
+async fn a_cached_component_must_fit_the_limits_of_today() {
+    let directory = Directory::new("limits");
+    run(&directory.0, KEY).await;
+    let cache = CompileCache { directory: directory.0.clone(), secret: KEY.to_vec() };
+    let limits = Limits { table_elements: 1, ..Limits::default() };
+    let host = Host::with_cache(limits, Some(cache)).expect("host");
+    let error = load(&host, "oncegate-header-key", "{}").await.expect_err("too large");
+    assert!(error.to_string().contains("plugin_limits.table_elements"), "{error}");
 }
 
 #[tokio::test]
@@ -71,7 +109,7 @@ async fn another_build_takes_the_functions_that_have_not_changed() {
     host.reuse_functions_of(&Sha256::digest(&previous.bytes).into());
     host.load(PluginSource { bytes, ..previous }).await.expect("loads");
     assert_eq!(host.cache_counts(), Some(counts(1, 0, 0, 0)));
-    assert_eq!(directory.files().len(), 2, "the new build has a file of its own");
+    assert_eq!(directory.files("functions").len(), 2, "the new build has a file of its own");
 }
 
 #[tokio::test]
@@ -97,7 +135,7 @@ async fn code_from_the_disk_gives_the_answers_of_code_just_compiled() {
 async fn a_modified_file_is_rejected_and_replaced() {
     let directory = Directory::new("tampered");
     run(&directory.0, KEY).await;
-    let file = directory.files().remove(0);
+    let file = directory.files("functions").remove(0);
     let good = fs::read(&file).expect("readable");
     let flipped = |at: usize| {
         let mut bad = good.clone();
@@ -118,7 +156,9 @@ async fn a_modified_file_is_rejected_and_replaced() {
         longer,
     ] {
         fs::write(&file, bad).expect("writable");
+        directory.remove("component");
         assert_eq!(run(&directory.0, KEY).await, counts(0, 1, 1, 0));
+        directory.remove("component");
         assert_eq!(run(&directory.0, KEY).await, counts(1, 0, 0, 0), "replaced by a good one");
     }
 }
@@ -127,15 +167,16 @@ async fn a_modified_file_is_rejected_and_replaced() {
 async fn a_file_under_another_key_or_name_is_rejected() {
     let directory = Directory::new("key");
     run(&directory.0, KEY).await;
-    assert_eq!(run(&directory.0, b"quite another key").await, counts(0, 1, 1, 0));
+    assert_eq!(run(&directory.0, b"quite another key").await, counts(0, 1, 3, 0));
+    directory.remove("component");
 
     // The code of one component under the name of another.
-    let name = directory.files().remove(0);
+    let name = directory.files("functions").remove(0);
     let other = Directory::new("key-other");
     let cache = CompileCache { directory: other.0.clone(), secret: KEY.to_vec() };
     let host = Host::with_cache(Limits::default(), Some(cache)).expect("host");
     load(&host, "oncegate-fingerprint", r#"{"parts":["body"]}"#).await.expect("loads");
-    fs::copy(other.files().remove(0), &name).expect("copied");
+    fs::copy(other.files("functions").remove(0), &name).expect("copied");
     assert_eq!(run(&directory.0, KEY).await, counts(0, 1, 1, 0));
 }
 
@@ -165,7 +206,9 @@ async fn plugins_of_one_component_are_compiled_once() {
 
 #[tokio::test]
 async fn a_component_that_compiles_for_too_long_is_refused() {
-    let host = host_with(|limits| limits.compile_time = Duration::from_nanos(1));
+    // Without a cache, from which the component could come at once.
+    let limits = Limits { compile_time: Duration::from_nanos(1), ..Limits::default() };
+    let host = Host::new(limits).expect("host");
     let error = host.load(source("oncegate-header-key", "{}")).await.expect_err("no time");
     assert_eq!(error.code(), "compile-time");
     assert!(error.to_string().contains("plugin_limits.compile_time"), "{error}");

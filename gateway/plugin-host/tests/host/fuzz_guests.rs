@@ -1,6 +1,6 @@
-//! Generated guests: random modules with a plugin's exports, random components, and valid ones with
-//! bytes flipped, truncated or repeated. The host must reject each or run it within its limits, and
-//! never panic or hang.
+//! Generated guests: random modules with a plugin's exports, with and without garbage collection and
+//! exceptions, random components, and valid ones with bytes flipped, truncated or repeated. The host
+//! must reject each or run it within its limits, and never panic or hang.
 //!
 //! A few seconds of it run with the other tests. `make fuzz-guests N=100000 SEED=1` runs more; its
 //! last line is machine-readable.
@@ -15,6 +15,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use oncegate_plugin_host::{Host, LoadError, PluginSource, Wasi};
 use wasm_smith::{Config, Module};
+use wasmparser::{Validator, WasmFeatures};
 use wit_component::{ComponentEncoder, StringEncoding, embed_component_metadata};
 use wit_parser::{Resolve, WorldId};
 
@@ -91,15 +92,16 @@ fn generate(world: &World, good: &[Bytes], rng: &mut Rng) -> Option<Vec<u8>> {
     match rng.below(32) {
         // A plugin's exports, with random code.
         0..=25 => {
+            let (gc_enabled, exceptions_enabled) = (rng.below(2) == 0, rng.below(2) == 0);
             let config = Config {
                 module_shape: Some(SHAPE.concat()),
                 max_instructions: 60,
                 max_memories: 1,
                 memory64_enabled: false,
+                gc_enabled,
+                exceptions_enabled,
+                reference_types_enabled: gc_enabled || exceptions_enabled,
                 // What the engine is built without.
-                gc_enabled: false,
-                reference_types_enabled: false,
-                exceptions_enabled: false,
                 threads_enabled: false,
                 ..Config::default()
             };
@@ -150,6 +152,12 @@ fn corrupt(good: &[u8], rng: &mut Rng) -> Vec<u8> {
     bytes
 }
 
+/// Whether a guest is valid only with this feature.
+fn needs(bytes: &[u8], feature: WasmFeatures) -> bool {
+    let is_valid = |features| Validator::new_with_features(features).validate_all(bytes).is_ok();
+    is_valid(WasmFeatures::default()) && !is_valid(WasmFeatures::default() - feature)
+}
+
 /// Loads a guest and calls it once.
 async fn try_one(host: &Host, bytes: Vec<u8>) -> Outcome {
     let source = PluginSource {
@@ -176,6 +184,8 @@ async fn try_one(host: &Host, bytes: Vec<u8>) -> Outcome {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn generated_guests_do_not_harm_the_host() {
     static PANICS: AtomicU64 = AtomicU64::new(0);
+    // Guests that were run, and use garbage collection or exceptions.
+    static RUN_WITH: [AtomicU64; 2] = [const { AtomicU64::new(0) }; 2];
     let number = |name: &str| std::env::var(name).ok().map(|text| text.parse().expect("a number"));
     let seed: u64 = number("ONCEGATE_SEED").unwrap_or(0);
     let guests: u64 = number("ONCEGATE_GUESTS").unwrap_or(150);
@@ -197,7 +207,12 @@ async fn generated_guests_do_not_harm_the_host() {
         let (host, good, world) = (host.clone(), good.clone(), world.clone());
         tokio::spawn(async move {
             let bytes = generate(&world, good.as_slice(), &mut Rng(seed))?;
+            let uses = [WasmFeatures::GC, WasmFeatures::EXCEPTIONS].map(|it| needs(&bytes, it));
             let outcome = tokio::time::timeout(TIMEOUT, try_one(&host, bytes)).await;
+            for (count, is_used) in RUN_WITH.iter().zip(uses) {
+                let was_run = is_used && outcome != Ok(Outcome::Refused);
+                count.fetch_add(u64::from(was_run), Ordering::Relaxed);
+            }
             assert!(outcome.is_ok(), "ONCEGATE_SEED={seed} hangs");
             let panics = PANICS.load(Ordering::Relaxed);
             assert_eq!(panics, 0, "ONCEGATE_SEED={seed}, or up to {CONCURRENCY} before");
@@ -211,6 +226,8 @@ async fn generated_guests_do_not_harm_the_host() {
         .await;
     let count = |wanted| outcome.iter().filter(|outcome| **outcome == wanted).count();
     let [refused, failed, loaded] = [Outcome::Refused, Outcome::Failed, Outcome::Loaded].map(count);
+    let [with_gc, with_exceptions] = RUN_WITH.each_ref().map(|count| count.load(Ordering::Relaxed));
+    println!("run with garbage collection: {with_gc}, with exceptions: {with_exceptions}");
     println!(
         "guests: {} of seeds {seed} to {}, refused: {refused}, failed: {failed}, loaded: \
          {loaded}, panics: 0",
@@ -218,5 +235,6 @@ async fn generated_guests_do_not_harm_the_host() {
         seed.wrapping_add(guests.saturating_sub(1))
     );
     assert!(guests < 100 || (failed > 0 && refused > 0), "hardly any came far");
+    assert!(guests < 100 || (with_gc > 0 && with_exceptions > 0), "a feature was never run");
     assert_eq!(host.components_in_use(), 0, "what is refused leaves nothing behind");
 }

@@ -188,7 +188,7 @@ async fn bytes_that_are_no_plugin_are_refused_with_advice() {
         assert!(error.to_string().contains(expected), "{error}");
     };
     check(vec![0; 1024 * 1024 + 1], "too-large", "1048577 bytes").await;
-    check(b"\0asm\x01\0\0\0".to_vec(), "core-module", "wasm-tools component new").await;
+    check(b"\0asm\x01\0\0\0".to_vec(), "core-module", "oncegate plugin componentize").await;
     check(b"not wasm".to_vec(), "compile", "").await;
     check(vec![], "compile", "").await;
     check(b"\0asm\x0d\0\x01\0".to_vec(), "wrong-interface", "oncegate:plugin@1.0.0").await;

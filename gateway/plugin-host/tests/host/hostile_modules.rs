@@ -16,7 +16,7 @@ fn plugins(path: &str) -> PathBuf {
 }
 
 /// Encodes a module as a component, for a world with all imports that these modules use.
-fn component(text: &str) -> Vec<u8> {
+pub(crate) fn component(text: &str) -> Vec<u8> {
     let mut bytes = wat::parse_str(text).expect("text of WebAssembly");
     if !bytes.starts_with(b"\0asm\x01\0\0\0") {
         return bytes;

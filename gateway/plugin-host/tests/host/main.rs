@@ -4,6 +4,7 @@ mod builtin;
 mod compatibility;
 mod compile_cache;
 mod fuzz_guests;
+mod garbage_collection;
 mod hostile;
 mod hostile_modules;
 mod protocol;

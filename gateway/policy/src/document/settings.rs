@@ -376,7 +376,7 @@ pub(crate) type SealingKeysDocument = Named<Secret<String>>;
 table! {
     /// `[plugin_limits]`
     PluginLimitsDocument {
-        /// Memory of one plugin call.
+        /// Memory of one plugin call, including its garbage-collected heap.
         "memory" => memory: Size {
             default "64MiB";
             from "1MiB" to "1GiB";
@@ -424,7 +424,7 @@ table! {
     PluginCacheDocument {
         /// Where compiled plugins are kept between restarts, relative to the file that names it. It needs
         /// a secret. Only the gateway's user should be able to write there. You may empty it at any
-        /// time; files of replaced components stay until then.
+        /// time; files of replaced components and configurations stay until then.
         "directory" => directory: String { example "/var/cache/oncegate"; },
         /// What authenticates the files in `directory`: one that was not written under this secret
         /// is logged, not used and replaced. At least 16 bytes. Keep it out of files:

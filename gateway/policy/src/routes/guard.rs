@@ -105,6 +105,17 @@ pub struct Guard {
 }
 
 impl Guard {
+    /// The route's retention, or the one that a plugin requests, limited to the route's bounds.
+    pub fn retention_for(&self, requested: Option<Duration>) -> Duration {
+        const SHORTEST: Duration = Duration::from_secs(1);
+        match requested {
+            Some(requested) => {
+                requested.clamp(SHORTEST.min(self.retention_max), self.retention_max)
+            }
+            None => self.retention,
+        }
+    }
+
     /// The scope that counts for a request with these headers: `usual`, or the fallback.
     pub fn scope_for<'a>(&'a self, usual: &'a ScopeSource, headers: &HeaderMap) -> &'a ScopeSource {
         let is_sent = |scope: &ScopeSource| {

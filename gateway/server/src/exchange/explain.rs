@@ -15,7 +15,7 @@ use oncegate_policy::routes::{BodyComparison, Guard, Route, ScopeSource};
 use super::body::view_of;
 use super::keys::identity::{
     Compat, Derivation, DerivationSettings, NoKey, PluginCall, PluginOutput, compared_parts,
-    derivation_of, retention_of, run_plugins,
+    derivation_of, run_plugins,
 };
 use super::request::target::{check_derived_key, filed_path, find_route};
 use super::route::host_name;
@@ -143,7 +143,9 @@ pub async fn explain(
         explanation.plugins.push((plugin.clone(), output));
     }
     let observe = |PluginCall { plugin, view, result, .. }: PluginCall<'_>| {
-        explanation.plugins.push((plugin.to_owned(), describe_decision(result, view)));
+        explanation
+            .plugins
+            .push((plugin.to_owned(), describe_decision(generation, plugin, result, view)));
     };
     let rule = route.key_rule().expect("the route is guarded");
     let output =
@@ -183,6 +185,8 @@ fn untracked(why: &str) -> KeyResult {
 }
 
 fn describe_decision(
+    generation: &Generation,
+    plugin: &str,
     result: &Result<Decision, DeriveError>,
     view: &plugin_host::Request,
 ) -> String {
@@ -193,7 +197,9 @@ fn describe_decision(
         Ok(Decision::Reject(refusal)) => {
             format!("reject: {} {} ({})", refusal.status, refusal.code, refusal.detail)
         }
-        Err(error) => format!("failed: {} ({error})", error.code()),
+        Err(error) => {
+            format!("failed: {} ({})", error.code(), generation.failure_text(plugin, error))
+        }
     }
 }
 
@@ -272,7 +278,7 @@ fn track(
     };
     let fingerprint = fingerprint_of(&parts, secret, LargeValues::Shortened);
     let parts = parts.into_resolved();
-    let retention = retention_of(guard, tracking.retention);
+    let retention = guard.retention_for(tracking.retention);
     // By media type, a body that is not JSON has nothing left out.
     let is_applied = match comparison.body {
         BodyComparison::MediaType { .. } => {

@@ -17,7 +17,7 @@ impl App {
         watched: Option<WatchedFiles>,
         earlier: EarlierKeys,
     ) -> anyhow::Result<Self> {
-        app::start((&loaded).into(), watched, earlier).await
+        app::start((&loaded).into(), watched, earlier, || None).await
     }
 }
 

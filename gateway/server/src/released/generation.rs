@@ -41,7 +41,7 @@ impl Generation {
 
 /// One host for the whole process: compiled plugins are shared by every generation.
 pub fn plugin_host(settings: &Settings) -> Result<Host, LoadError> {
-    plugins::host(&settings.into())
+    plugins::host_or_cache(&settings.into(), || None)
 }
 
 /// Like [`plugin_host`]. `elsewhere` gives the compile cache if the settings name none.

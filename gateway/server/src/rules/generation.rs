@@ -10,7 +10,8 @@ use bytes::Bytes;
 use oncegate_config::bounded::COMPONENT_BYTES_MAX;
 use oncegate_config::error::{Problem, Problems};
 use oncegate_http::internal::check;
-use oncegate_plugin_host::{Host, LoadError, Plugin, PluginSource, Wasi};
+use oncegate_plugin_host::internal::failure_text;
+use oncegate_plugin_host::{DeriveError, Host, LoadError, Plugin, PluginSource, Wasi};
 use oncegate_policy::definitions::{Component, PluginSpec};
 use oncegate_policy::loading::LoadedConfig;
 use oncegate_policy::process::{FormerFingerprintSecret, Recordable, Recording, Secrets};
@@ -244,6 +245,11 @@ impl Generation {
     /// Validation ensures that every plugin named by a route exists.
     pub(crate) fn plugin(&self, name: &str) -> Option<&Arc<Plugin>> {
         self.plugins.get(name)
+    }
+
+    /// The message for a failed call of a plugin, with the value of a limit that it exceeded.
+    pub(crate) fn failure_text(&self, name: &str, error: &DeriveError) -> String {
+        self.plugin(name).map_or_else(|| error.to_string(), |plugin| failure_text(plugin, error))
     }
 
     pub(crate) fn frozen_plugin(&self, name: &str) -> Option<&Arc<Plugin>> {

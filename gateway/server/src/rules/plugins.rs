@@ -4,11 +4,7 @@ use oncegate_plugin_host::{CompileCache, Host, Limits, LoadError};
 use oncegate_policy::process::{PluginCache, Settings};
 
 /// One host for the whole process: compiled plugins are shared by every generation.
-pub(crate) fn host(settings: &Settings) -> Result<Host, LoadError> {
-    host_or_cache(settings, || None)
-}
-
-/// Like `host`. `elsewhere` gives the compile cache if the settings name none.
+/// `elsewhere` gives the compile cache if the settings name none.
 pub fn host_or_cache(
     settings: &Settings,
     elsewhere: impl FnOnce() -> Option<CompileCache>,

@@ -1,5 +1,6 @@
 // The order number in the header X-Order is the key.
 
+import "./text.js";
 import { header, headerValues } from "oncegate:plugin/request@1.0.0";
 import type { Decision, KeySource, Manifest } from "oncegate:plugin/types@1.0.0";
 

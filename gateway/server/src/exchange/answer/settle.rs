@@ -28,7 +28,6 @@ use crate::base::framing::is_compressed;
 use crate::base::headers;
 use crate::base::outcome::Outcome;
 use crate::exchange::execution::stage::Buffered;
-use crate::exchange::keys::identity::retention_of;
 use crate::exchange::request::context::Context;
 use crate::exchange::request::protocol::{Finding, answer_of, may_have_result};
 
@@ -193,7 +192,7 @@ async fn decide(
     Disposition {
         meaning: judgement.meaning(),
         keep: may_keep(guard, &head.headers) && settlement.is_none_or(|settlement| settlement.keep),
-        retention: requested.map(|requested| retention_of(guard, Some(requested))),
+        retention: requested.map(|requested| guard.retention_for(Some(requested))),
         finding,
     }
 }

@@ -2,13 +2,12 @@
 //! them.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use oncegate_core::internal::frame::frame_identity;
 use oncegate_core::{Framer, Identity, Key, Operation};
 use oncegate_plugin_host::internal::Entries;
 use oncegate_plugin_host::{self as plugin_host, KeySource, Tracking};
-use oncegate_policy::routes::{Guard, KeyRule, PolicySet};
+use oncegate_policy::routes::{KeyRule, PolicySet};
 use sha2::{Digest, Sha256};
 
 use super::compat::Compat;
@@ -128,15 +127,6 @@ pub(crate) fn derivation_of(
         differs_in_0_1: scope.differs_in_0_1 || imitates_derived || is_decompressed,
         differs_in_0_2: scope.differs_in_0_2,
     })
-}
-
-/// The route's retention, or the one that a plugin requests, limited to the route's bounds.
-pub(crate) fn retention_of(guard: &Guard, requested: Option<Duration>) -> Duration {
-    const SHORTEST: Duration = Duration::from_secs(1);
-    match requested {
-        Some(requested) => requested.clamp(SHORTEST.min(guard.retention_max), guard.retention_max),
-        None => guard.retention,
-    }
 }
 
 /// The digest under which the record is stored.

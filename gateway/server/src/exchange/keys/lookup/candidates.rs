@@ -16,8 +16,7 @@ use crate::base::owner::TokenSuffix;
 use crate::base::pass_reason::PassReason;
 use crate::base::problem::Problem;
 use crate::exchange::keys::identity::{
-    Compat, DerivationError, DerivationSettings, NoKey, PluginOutput, compared_parts,
-    derivation_of, retention_of,
+    Compat, DerivationError, DerivationSettings, NoKey, PluginOutput, compared_parts, derivation_of,
 };
 use crate::exchange::request::context::Context;
 use crate::rules::generation::FormerSecret;
@@ -306,7 +305,7 @@ fn candidate(
         identity: derivation.identity,
         fingerprint: fingerprint_of(&parts, settings.secret, LargeValues::Shortened),
         scope: derivation.scope,
-        retention: retention_of(guard, output.tracking.retention),
+        retention: guard.retention_for(output.tracking.retention),
         access,
         had_other_key: false,
         superseded: None,
