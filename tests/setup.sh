@@ -92,7 +92,7 @@ for purpose; do
       ;;
     aarch64) needed+=(aarch64-linux-gnu-gcc:gcc-aarch64-linux-gnu aarch64-linux-musl-gcc:musl-dev:arm64) ;;
     publish) needed+=(skopeo gh) ;;
-    languages) needed+=(redis-server python3-venv) ;;
+    languages) needed+=(redis-server python3-venv java:default-jre-headless mvn:maven) ;;
     openapi) needed+=("$node" npm) ;;
     console) needed+=(chromium "$node" npm redis-server) ;;
     release) needed+=(musl-gcc:musl-tools perl) ;;

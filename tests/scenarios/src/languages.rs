@@ -4,6 +4,7 @@
 mod checks;
 mod environment;
 mod iteration;
+mod real_work;
 
 use std::fmt::{self, Display};
 use std::fs;
@@ -114,7 +115,14 @@ impl PluginBuilder {
             project.build_with(&checks::in_plugins(sources))?;
             checks::compare_example(environment, language, &component).context(*sources)?;
         }
-        Ok(())
+        project.build_over(&checks::in_plugins("conformance/real-work").join(language))
+    }
+
+    /// Serves the last build, which parses a payroll, and says how long loading and a request take.
+    pub async fn does_real_work(&self, language: &str) -> Result<String> {
+        let place = self.0.place(language);
+        let (component, home) = (place.join("order-key.wasm"), place.with_file_name("home"));
+        Ok(format!("{language} {}", real_work::serve(language, &component, &home).await?))
     }
 
     /// Sends a payment and a refund for one order through a gateway with the unchanged template.

@@ -33,7 +33,9 @@ pub(super) fn compare_template(
 
     let said = environment.plugin(name, &[&["check"], &arguments[..]].concat(), 0)?;
     ensure!(!said.besides.contains("warning: "), "{}", said.besides);
-    ensure!(!said.printed.contains("\nnote "), "{}", said.printed);
+    // A snapshot cannot hold Kotlin's objects, and a note says that `configure` runs each time.
+    let notes = said.printed.matches("\nnote ").count();
+    ensure!(notes == usize::from(name == "kotlin"), "{}", said.printed);
     Ok(())
 }
 

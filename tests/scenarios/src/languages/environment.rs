@@ -1,8 +1,8 @@
 //! Builds plugins as their authors do: with the commands of their README, and toolchains from package
 //! registries.
 //!
-//! Everything stays in `target/languages`. From the machine it uses only a C compiler, a first Python and
-//! `rustup`.
+//! Everything stays in `target/languages`. From the machine it uses only a C compiler, a first Python,
+//! `rustup`, Java and Maven. Maven keeps its downloads in the user's repository.
 
 use std::env;
 use std::ffi::OsString;

@@ -28,6 +28,7 @@ pub(super) struct Project<'s> {
     environment: &'s BuildEnvironment,
     name: &'s str,
     enter: String,
+    prepare: String,
     build: String,
     rest: String,
 }
@@ -59,6 +60,7 @@ impl<'s> Project<'s> {
             environment,
             name,
             enter: enter.to_owned(),
+            prepare: prepare.to_owned(),
             build: build.to_owned(),
             rest: format!("oncegate plugin {rest}"),
         };
@@ -110,6 +112,15 @@ impl<'s> Project<'s> {
         for entry in fs::read_dir(sources)? {
             let entry = entry?;
             fs::copy(entry.path(), folder.join(entry.file_name()))?;
+        }
+        self.shell(&self.build)
+    }
+
+    /// Copies a directory over the project, adds the packages of its `packages.sh`, and builds it.
+    pub(super) fn build_over(&self, sources: &Path) -> Result<()> {
+        self.shell(&format!("cp -R '{}/.' .", sources.display()))?;
+        if sources.join("packages.sh").exists() {
+            self.shell(&format!(". ./packages.sh\n{}", self.prepare))?;
         }
         self.shell(&self.build)
     }

@@ -46,5 +46,6 @@ async fn more(builder: &PluginBuilder, outcome: &LanguageResult) -> Result<Vec<S
     let chain = builder.serves_the_chain(outcome.language).await.context("the chain")?;
     let refund = builder.serves_a_refund(outcome.language).await;
     let twins = builder.tells_twins_apart(outcome.language).await.context("near twins")?;
-    Ok(answers.into_iter().chain(chain).chain(refund).chain([twins]).collect())
+    let real_work = builder.does_real_work(outcome.language).await.context("real work")?;
+    Ok(answers.into_iter().chain(chain).chain(refund).chain([twins, real_work]).collect())
 }

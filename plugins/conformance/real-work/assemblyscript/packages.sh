@@ -1,0 +1,1 @@
+npm install as-base64@0.2.0

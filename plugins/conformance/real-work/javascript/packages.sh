@@ -1,0 +1,1 @@
+npm install jose@6 d3-dsv@3

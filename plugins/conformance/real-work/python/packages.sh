@@ -1,0 +1,1 @@
+echo defusedxml==0.7.1 >>requirements.txt

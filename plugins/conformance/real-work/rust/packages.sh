@@ -1,0 +1,1 @@
+cargo add csv@1
