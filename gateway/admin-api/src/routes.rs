@@ -134,6 +134,7 @@ pub struct OverlapTable {
     pub scope: String,
     pub fingerprint: String,
     // These are missing before 0.6.0.
+    pub scope_fallback: Option<String>,
     pub only_forms: Option<bool>,
     pub path: Option<String>,
     pub retention: Option<String>,

@@ -118,6 +118,25 @@ async fn an_issuer_that_has_never_worked_is_corrected_without_a_further_overlap(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_caller_by_the_fallback_keeps_its_keys_when_the_fallback_changes_or_goes() {
+    let (upstream, store) = (Upstream::start().await, Store::start(StoreKind::Embedded));
+    let with = |header: &str| {
+        let route =
+            route().scope_header("X-Caller-0").set("scope_fallback", &format!("{header:?}"));
+        Policy::with(&upstream).route(route)
+    };
+    let gateway = Gateway::start(&store, by_header(&upstream, 0)).await;
+    gateway.reload(with("X-Api-Key")).await;
+    let pay = |caller: &str| payment(KEY).header("X-Api-Key", caller);
+    let first = gateway.send(pay("ana")).await;
+    for policy in [with("X-Other"), by_header(&upstream, 1)] {
+        gateway.reload_as_advised(policy).await;
+        gateway.send(pay("ana")).await.is_replay_of(first.is_fresh(201));
+    }
+    gateway.send(pay("ben")).await.is_fresh(201);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_build_that_traps_refuses_no_request_after_its_replacement() {
     let (upstream, store) = (Upstream::start().await, Store::start(StoreKind::Embedded));
     let directory = tempfile::tempdir().expect("a directory");

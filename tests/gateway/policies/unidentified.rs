@@ -268,12 +268,12 @@ async fn a_policy_without_the_fallback_refuses_as_before_and_can_gain_it_by_a_re
     };
     let token = provider.bearer("ana", json!({}));
     let first = gateway.send(by(&token)).await;
-    for setting in ["", "scope_fallback = \"X-Api-Key\""] {
+    // Removing the setting needs an overlap, and adding it does not.
+    for setting in ["overlap = \"none\"", "scope_fallback = \"X-Api-Key\""] {
         reload(setting);
         gateway.send(by("Bearer partner-7")).await.is_problem(401, "not-authenticated", "same-key");
         gateway.send(by(&token)).await.is_replay_of(&first);
     }
-    gateway.until_logged("`scope_fallback` was authorization").await;
     gateway.send(order().header("X-Api-Key", "1")).await.is_fresh(201);
 }
 

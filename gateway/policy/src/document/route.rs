@@ -448,6 +448,11 @@ table! {
             absent "unchanged";
             example { "header": "X-Api-Key" };
         },
+        /// `scope_fallback` before the change.
+        "scope_fallback" => scope_fallback: OneOrMore<FallbackEntry> {
+            absent "unchanged";
+            example "X-Api-Key";
+        },
         /// The whole `fingerprint` before the change.
         "fingerprint" => fingerprint: FingerprintDocument {
             absent "unchanged";

@@ -127,7 +127,11 @@ impl Overlap {
             own::Overlap::Forget => Self::Forget,
             own::Overlap::Until(rules) => {
                 let [old] = rules.as_slice() else { return None };
-                if old.only_forms != only_forms || old.path.is_some() || old.retention.is_some() {
+                if old.only_forms != only_forms
+                    || old.scope_fallback.is_some()
+                    || old.path.is_some()
+                    || old.retention.is_some()
+                {
                     return None;
                 }
                 let fingerprint = FingerprintRule::of(&old.fingerprint)?;
@@ -145,7 +149,7 @@ impl Overlap {
                 let fingerprint = old.fingerprint.to_own();
                 let scope = (&old.scope).into();
                 own::Overlap::Until(vec![old_keys!(old => OwnOldKeys {
-                    scope, fingerprint, only_forms, path: None, retention: None
+                    scope, fingerprint, only_forms, scope_fallback: None, path: None, retention: None
                 })])
             }
         }

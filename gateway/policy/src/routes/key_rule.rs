@@ -24,6 +24,8 @@ pub struct KeyRule<'a> {
     pub fingerprint: &'a FingerprintRule,
     /// Whether a derived key counts only for the submission of an HTML form.
     pub only_forms: bool,
+    /// The entries of `scope_fallback`, if an overlap has its own. Otherwise those of the route apply.
+    pub fallback: Option<&'a [ScopeSource]>,
 }
 
 impl<'a> KeyRule<'a> {
@@ -128,6 +130,8 @@ pub struct OldKeys {
     pub plugins: Vec<String>,
     /// The previous scope.
     pub scope: ScopeSource,
+    /// The previous `scope_fallback`, if the overlap names it.
+    pub scope_fallback: Option<Vec<ScopeSource>>,
     /// The previous fingerprint.
     pub fingerprint: FingerprintRule,
     /// The previous `only_forms`.
@@ -152,6 +156,7 @@ impl OldKeys {
             scope: &self.scope,
             fingerprint: &self.fingerprint,
             only_forms: self.only_forms,
+            fallback: self.scope_fallback.as_deref(),
         }
     }
 }

@@ -188,6 +188,7 @@ impl Route {
             scope: &guard.scope,
             fingerprint: &guard.fingerprint,
             only_forms: guard.only_forms,
+            fallback: None,
         })
     }
 

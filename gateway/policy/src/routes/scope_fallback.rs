@@ -16,11 +16,16 @@ pub struct ScopeFallback {
 impl ScopeFallback {
     /// As the policy has it, with commas between the entries.
     pub fn describe(&self) -> String {
+        Self::describe_entries(&self.sources)
+    }
+
+    /// The same for any list of entries. The text is part of stored epochs, so it must not change.
+    pub fn describe_entries(sources: &[ScopeSource]) -> String {
         let entry = |source: &ScopeSource| match source.cookie() {
             Some(name) => format!("{COOKIE_PREFIX}{name}"),
             None => source.header().unwrap_or_default().to_owned(),
         };
-        self.sources.iter().map(entry).collect::<Vec<_>>().join(", ")
+        sources.iter().map(entry).collect::<Vec<_>>().join(", ")
     }
 }
 

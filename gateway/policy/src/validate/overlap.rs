@@ -82,6 +82,8 @@ fn old_keys(
         scope: scope.map_or_else(|| guard.scope.clone(), |at| at.value),
         fingerprint,
         only_forms: document.only_forms.value().unwrap_or(guard.only_forms),
+        scope_fallback: (document.scope_fallback.value())
+            .map(|entries| entries.0.into_iter().map(|entry| entry.0).collect()),
         path: document.path.value(),
         retention: document.retention.value(),
     };
@@ -91,6 +93,7 @@ fn old_keys(
         scope: &guard.scope,
         fingerprint: &guard.fingerprint,
         only_forms: guard.only_forms,
+        fallback: None,
     };
     // Undoing a change leaves such a table. The review of the reload decides whether keys would be lost.
     if !broken && old.rule() == now && old.path.is_none() {
@@ -117,5 +120,6 @@ fn is_broken(document: &OverlapDocument) -> bool {
         || matches!(document.scope, Field::Broken)
         || matches!(document.fingerprint, Field::Broken)
         || matches!(document.only_forms, Field::Broken)
+        || matches!(document.scope_fallback, Field::Broken)
         || matches!(document.path, Field::Broken)
 }

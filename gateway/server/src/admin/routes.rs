@@ -232,14 +232,24 @@ fn overlap_setting(overlap: &Overlap) -> Option<api::OverlapSetting> {
 }
 
 fn overlap_table(old: &OldKeys) -> api::OverlapTable {
-    let OldKeys { until, operation, plugins, scope, fingerprint, only_forms, path, retention } =
-        old;
+    let OldKeys {
+        until,
+        operation,
+        plugins,
+        scope,
+        scope_fallback,
+        fingerprint,
+        only_forms,
+        path,
+        retention,
+    } = old;
     api::OverlapTable {
         until: time(*until),
         operation: operation.as_str().to_owned(),
         key: plugins.clone(),
         scope: describe_scope(scope),
         fingerprint: describe_comparison(fingerprint),
+        scope_fallback: scope_fallback.as_deref().map(ScopeFallback::describe_entries),
         only_forms: Some(*only_forms),
         path: path.as_ref().map(|path| path.as_str().to_owned()),
         retention: retention.map(oncegate_config::time::format_duration),

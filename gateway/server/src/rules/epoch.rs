@@ -9,7 +9,6 @@ mod advice;
 pub mod carry_over;
 mod changes;
 mod definitions;
-mod fallback;
 pub(crate) mod other_store;
 pub(crate) mod policy_history;
 mod previous;
@@ -26,7 +25,7 @@ use std::time::SystemTime;
 use oncegate_core::hex;
 use oncegate_policy::matching::PathPattern;
 use oncegate_policy::routes::{
-    FingerprintRule, Guard, KeyRule, OldKeys, Overlap, Route, ScopeSource,
+    FingerprintRule, Guard, KeyRule, OldKeys, Overlap, Route, ScopeFallback, ScopeSource,
 };
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -39,13 +38,14 @@ use super::generation::Generation;
 use crate::base::fingerprint::FINGERPRINT_PLAIN;
 
 /// In the order in which messages list them.
-const PARTS: [&str; 8] = [
+const PARTS: [&str; 9] = [
     "namespace",
     "operation",
     "key",
     ONLY_FORMS,
     "path parameters",
     "scope",
+    FALLBACK,
     "fingerprint",
     SECRETS,
 ];
@@ -58,6 +58,10 @@ const SECRETS: &str = "secrets";
 /// Releases up to 0.3.0 lack it, and their epochs must still match. So it is compared only if both epochs
 /// have it, and is not in the digest.
 const ONLY_FORMS: &str = "only_forms";
+
+/// An epoch has this part if its rule has the setting. Adding the setting loses no key, so a part that the earlier
+/// epoch lacks is no change. Releases up to 0.5.0 always lack it, so it is not in the digest.
+const FALLBACK: &str = "scope_fallback";
 
 /// The epoch of one key rule, part by part.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -140,7 +144,12 @@ impl Epoch {
         ];
         let only_forms = || (ONLY_FORMS, part(rule.only_forms.to_string()));
         let only_forms = now.may_derive_before_last().then(only_forms);
-        let parts = parts.into_iter().chain(only_forms);
+        // The route's setting also serves an old scope by a header, but not another authenticator.
+        let inherits = rule.scope.auth().is_none() || *rule.scope == guard.scope;
+        let fallback = rule.fallback.or(inherits.then(|| guard.fallback_sources()));
+        let fallback = fallback.filter(|it| !it.is_empty()).map(ScopeFallback::describe_entries);
+        let fallback = fallback.map(|text| (FALLBACK, part(text)));
+        let parts = parts.into_iter().chain(only_forms).chain(fallback);
         Self(parts.map(|(name, part)| (name.to_owned(), part)).collect())
     }
 
@@ -172,7 +181,9 @@ impl Epoch {
 
     pub(crate) fn digest(&self) -> String {
         let mut hasher = Sha256::new();
-        for (name, part) in self.0.iter().filter(|(name, _)| *name != ONLY_FORMS) {
+        for (name, part) in
+            self.0.iter().filter(|(name, _)| *name != ONLY_FORMS && *name != FALLBACK)
+        {
             hasher.update(name.as_bytes());
             hasher.update([0]);
             hasher.update(part.sha256.as_bytes());
@@ -227,6 +238,7 @@ impl Epoch {
     fn differing_parts<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'static str> + 'a {
         PARTS.into_iter().filter(|name| match (self.0.get(*name), other.0.get(*name)) {
             (Some(own), Some(other)) => !own.is_compatible_with(other),
+            (Some(_), None) if *name == FALLBACK => false,
             (own, other) => *name != ONLY_FORMS && (own.is_some() || other.is_some()),
         })
     }

@@ -8,12 +8,13 @@ use crate::routes::written::Section;
 pub(super) const DEFINITION_COMMENT: &str = "# Only for `overlap`.";
 
 /// The order in which fields are written. The others follow by the alphabet.
-const FIELD_ORDER: [&str; 10] = [
+const FIELD_ORDER: [&str; 11] = [
     "until",
     "operation",
     "path",
     "key",
     "scope",
+    "scope_fallback",
     "fingerprint",
     "component",
     "mode",

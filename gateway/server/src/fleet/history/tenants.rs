@@ -119,6 +119,7 @@ mod tests {
             scope: &scope,
             fingerprint: &fingerprint,
             only_forms: false,
+            fallback: None,
         };
         let used = |operation: &str, scope: String, fields: &[TenantField]| ScopeUse {
             operation: operation.to_owned(),

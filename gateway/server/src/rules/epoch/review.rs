@@ -87,7 +87,6 @@ pub(super) fn compare(
     now: SystemTime,
 ) -> Review {
     let mut review = Review { problems: Vec::new(), notes: ended_overlaps(after, now) };
-    review.notes.extend(super::fallback::changed_fallbacks(&before.policy, &after.policy));
     let before = PreviousRoutes::of(before);
     for (route, guard, epoch) in guarded(after) {
         for former in before.predecessors(&after.policy, route) {

@@ -419,7 +419,7 @@ impl<'a> RouteHistory<'a> {
     /// their records for longer.
     pub(super) fn records_until(&self, rule: &Epoch) -> Option<SystemTime> {
         let alike =
-            self.living.iter().filter(|(_, former, _)| former.epoch.is_compatible_with(rule));
+            self.living.iter().filter(|(_, former, _)| rule.is_compatible_with(&former.epoch));
         alike.map(|(.., last_expiry)| *last_expiry).max()
     }
 
@@ -449,9 +449,9 @@ fn check(
     let has_served = history.all.iter().any(|(_, former)| {
         let mut pairs = former.overlaps.iter().zip(&overlaps);
         former.operation == route.operation.as_str()
-            && former.epoch.is_compatible_with(epoch)
+            && epoch.is_compatible_with(&former.epoch)
             && former.overlaps.len() == overlaps.len()
-            && pairs.all(|(was, (_, is))| was.epoch.is_compatible_with(is))
+            && pairs.all(|(was, (_, is))| is.is_compatible_with(&was.epoch))
     });
     for (old, epoch) in overlaps.iter().filter(|_| has_served) {
         let too_early = history.records_until(epoch).and_then(|last| shortfall(route, old, last));

@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256};
 
 use super::compat::Compat;
 use super::credential::ScopeBasis;
-use super::scope::{UNUSABLE, scope_of, scope_or_fallback};
+use super::scope::{UNUSABLE, scope_by_credentials, scope_of, scope_or_fallback};
 use crate::records::overload::{ScopeDigest, scope_digest};
 use crate::rules::auth::Tenant;
 
@@ -99,6 +99,9 @@ pub(crate) fn derivation_of(
     // A plugin's parts narrow the route's scope and never replace it.
     let narrowed = Entries::of(&output.tracking.scope, view)?;
     let scope = scope_of(rule.scope, view, release).or_else(|missing| {
+        if let Some(fallback) = rule.fallback {
+            return scope_by_credentials(fallback, rule.scope, view, release);
+        }
         let guard = settings.policy.guard_of(rule.operation).ok_or(missing)?;
         scope_or_fallback(guard, rule.scope, view, release)
     });

@@ -39,9 +39,19 @@ pub(crate) fn scope_or_fallback(
     if usual.auth().is_none() || view.principal.is_some() || *usual != guard.scope {
         return scope_of(guard.scope_for(usual, &view.headers), view, release);
     }
+    scope_by_credentials(guard.fallback_sources(), usual, view, release)
+}
+
+/// The scope of a request in which `usual` finds nobody, by these entries of `scope_fallback`.
+pub(super) fn scope_by_credentials(
+    fallback: &[ScopeSource],
+    usual: &ScopeSource,
+    view: &plugin_host::Request,
+    release: Compat,
+) -> Result<FramedScope, String> {
     // All credentials count, because only the API knows which of them tells its callers apart. The bytes are
     // those of a scope by the same header and cookie, so such a policy finds these records too.
-    let mut sent = guard.fallback_sources().iter().filter(|source| is_sent(source, &view.headers));
+    let mut sent = fallback.iter().filter(|source| is_sent(source, &view.headers));
     let mut scope = scope_of(sent.next().unwrap_or(usual), view, release)?;
     for source in sent {
         let further = scope_of(source, view, release)?;

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::earlier::{NAME_THE_FILE, NeededRule};
 use super::redefine::Redefinitions;
-use crate::rules::epoch::{Epoch, ONLY_FORMS, format_time};
+use crate::rules::epoch::{Epoch, FALLBACK, ONLY_FORMS, format_time};
 
 /// A guarded route of the new policy.
 pub(super) struct NewRoute<'a> {
@@ -49,6 +49,10 @@ pub(super) fn write(
         if let Some(Value::String(auth)) = table["scope"].get_mut("auth") {
             *auth = redefinitions.auth(auth, rule.epoch, rule.definitions, file)?;
         }
+    }
+    if let Some(was) = rule.epoch.0.get(FALLBACK).filter(|_| differs(FALLBACK) || differs("scope"))
+    {
+        table[FALLBACK] = json!(was.says.split(", ").collect::<Vec<_>>());
     }
     if differs("fingerprint") {
         table["fingerprint"] = value_of(&words.fingerprint).ok_or_else(unknown)?;
