@@ -181,6 +181,7 @@ async fn every_answer_has_the_shape_that_the_document_gives() {
     for path in ["/keys", "/decisions", "/ledger", "/shadow"] {
         document.fits(path, "get", &gateway.ask(&format!("{path}?colour=blue")).await);
     }
+    document.fits("/key-history", "get", &gateway.ask("/key-history").await);
     for path in ["/activity", "/routes"] {
         document.fits(path, "get", &gateway.ask(path).await);
         document.fits(path, "get", &gateway.ask(&format!("{path}?minutes=61")).await);
