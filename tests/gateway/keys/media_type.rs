@@ -128,12 +128,12 @@ async fn a_change_between_raw_and_media_type_needs_an_overlap_and_keeps_the_reco
 
         let changed = Route::guarded(OPERATION, PAYMENTS).set("fingerprint", new);
         let with = |route: Route| Policy::with(&world.upstream).route(route);
-        let advised = format!("fingerprint = {old}");
+        let former = format!("fingerprint = {old}");
         world.gateway.reload_refused(with(changed.clone()), "would run again").await;
-        let refusal = world.gateway.status().await["last_reload"]["error"].take();
-        assert!(refusal.as_str().is_some_and(|text| text.contains(&advised)), "{refusal}");
+        let refusal = world.gateway.refusal_of_reload().await;
+        assert!(refusal.contains("fingerprint changed from"), "{refusal}");
         let until = utc(SystemTime::now() + Duration::from_secs(3600));
-        let overlap = format!("{{ until = {until:?}, {advised} }}");
+        let overlap = format!("{{ until = {until:?}, {former} }}");
         world.gateway.reload(with(changed.set("overlap", &overlap))).await;
 
         send("x").await.is_replay_of(&first);

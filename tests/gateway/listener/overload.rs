@@ -32,6 +32,25 @@ async fn small_requests_do_not_wait_for_large_bodies() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_connection_that_was_refused_is_served_again_only_after_retry_after() {
+    let world = World::start(StoreKind::Embedded, |upstream| {
+        Policy::payments(upstream).section("[overload]\nmax_running = 1\nmax_waiting = 0\n")
+    })
+    .await;
+    let gate = Gate::new();
+    world.upstream.next(Reply::status(201).held_by(&gate));
+    let running = world.gateway.spawn_send(payment("running"));
+    until("the first execution", async || (world.upstream.runs() == 1).then_some(())).await;
+
+    let (mut client, began) = (world.gateway.connect().await, std::time::Instant::now());
+    client.exchange(&payment(KEY)).await.is_problem(503, "overloaded", "same-key");
+    gate.open();
+    running.await.expect("the client lives").is_fresh(201);
+    client.exchange(&payment(KEY)).await.is_fresh(201);
+    assert!(began.elapsed().as_secs() >= 1, "{:?}", began.elapsed());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unread_replays_stay_within_answer_memory() {
     const ANSWER: usize = 16 << 20;
     let world = World::start(StoreKind::Embedded, |upstream| {

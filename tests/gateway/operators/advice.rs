@@ -171,6 +171,18 @@ async fn a_corrected_key_and_a_listed_method() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_key_from_scripts_on_a_route_for_forms() {
+    let for_forms = |upstream: &Upstream| {
+        let route = lenient().set("key", r#"["form", "client-key"]"#).set("only_forms", "true");
+        Policy::with(upstream).fingerprint("form", &["body"]).route(route)
+    };
+    let world = World::start(StoreKind::Embedded, for_forms).await;
+    let advice = advice(&world, "no-form", WRITES_MIN, |number| order(PAYMENTS, number)).await;
+    assert!(advice.contains("must send a key"), "{advice}");
+    assert_repaired(&world, |number| order(PAYMENTS, number).key(key(number))).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_listed_tool() {
     let policy = |upstream: &Upstream, tools: &str| {
         let plugin = format!("{{ tools = {{ {tools} = {{ derive = true }} }} }}");

@@ -49,6 +49,8 @@ async fn init_reads_the_header_that_an_operation_declares_and_check_names_an_unr
     let said = check_after("--api json");
     assert!(said.contains("POST /payments declares the key header X-Idempotency-Key"), "{said}");
     assert_eq!(said.matches("warning").count(), 2, "{said}");
+    // It has not served, so its keys need no overlap.
+    fs::remove_file(&file).expect("removed");
     let said = check_after("--openapi api.json");
     assert!(said.contains("3 in shadow mode") && !said.contains("warning"), "{said}");
 

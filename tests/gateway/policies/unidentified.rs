@@ -340,7 +340,9 @@ async fn a_token_that_the_authenticator_of_an_overlap_refuses_is_not_its_own_cal
     let first = world.send(token(600)).await;
 
     let until = utc(SystemTime::now() + Duration::from_secs(3_600));
-    let overlap = format!("{{ until = {until:?}, scope = {{ auth = 'old' }} }}");
+    let overlap = format!(
+        "{{ until = {until:?}, scope = {{ auth = 'old' }}, scope_fallback = 'Authorization' }}"
+    );
     world.gateway.reload(policy(&world.upstream, route("new").set("overlap", &overlap))).await;
     world.send(token(-60)).await.is_problem(401, "not-authenticated", "same-key");
     world.send(token(900)).await.is_replay_of(first.is_fresh(201));

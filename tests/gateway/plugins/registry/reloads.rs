@@ -32,7 +32,7 @@ async fn a_new_digest_passes_the_same_checks_of_keys_as_a_new_file() {
     }
 
     let new = site.registry.publish(&second_build());
-    gateway.reload_refused(site.policy(&new, ""), "`oncegate plugin compare` prints").await;
+    gateway.reload_refused(site.policy(&new, ""), "the `component` of plugin").await;
     gateway.reload_refused(site.policy(&new, &pin(b"other")), "the policy pins").await;
     let overlap = "{ until = \"2999-01-01T00:00:00Z\", key = [\"before\"] }";
     let both = site.sections(&new, "").plugin("before", &old, "{}");
