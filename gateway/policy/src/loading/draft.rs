@@ -102,10 +102,10 @@ impl Draft {
             let routes = file.dict.get("route").and_then(DictValue::as_array).unwrap_or_default();
             for (position, route) in routes.iter().map(|route| json!(route)).enumerate() {
                 let Some(operation) = route["operation"].as_str() else { continue };
-                let overlaps = match &route["overlap"] {
-                    Value::Array(tables) => tables.clone(),
-                    table => table.is_object().then(|| table.clone()).into_iter().collect(),
-                };
+                let overlap = &route["overlap"];
+                let tables =
+                    overlap.as_array().map_or(std::slice::from_ref(overlap), Vec::as_slice);
+                let overlaps = tables.iter().filter(|table| table.is_object()).cloned().collect();
                 let (operation, file) = (operation.to_owned(), Arc::clone(&file.path));
                 let guarded = DraftRoute { operation, file, position, overlaps };
                 all.extend(route.get("key").map(|_| guarded));

@@ -102,7 +102,7 @@ pub fn carry_over(
     let invalid = |problems| format!("the policy would not be valid with its overlaps: {problems}");
     let policy = draft.policy_set().map_err(invalid)?;
     unused::remove(draft, &policy, written.values().flat_map(|route| &route.overlaps))?;
-    let result = Generation::outline(policy, digests.0.into_iter().chain(more_digests).collect());
+    let result = Generation::outline(policy, digests.0.into_iter().chain(more_digests.0).collect());
     for route in result.policy.routes.iter().filter(|route| route.guard.is_some()) {
         verify(&result, route, checked.get(&route.operation).map_or(&[], Vec::as_slice))?;
     }

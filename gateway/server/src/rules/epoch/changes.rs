@@ -17,7 +17,10 @@ impl Epoch {
                 (..) => changed(was, is),
             }
         };
-        self.differing_parts(before).map(change).collect()
+        // Whether the path parameters count depends on the plugins, so they also differ if only those have changed.
+        let has_other_plugins = self.differing_parts(before).any(|name| name == "key");
+        let is_of_interest = |name: &&str| !has_other_plugins || *name != "path parameters";
+        self.differing_parts(before).filter(is_of_interest).map(change).collect()
     }
 
     pub(super) fn plugins(&self) -> Vec<PluginVersion<'_>> {

@@ -9,7 +9,7 @@ use oncegate_policy::loading::Edit;
 use oncegate_policy::routes::{ScopeSource, Section};
 use serde_json::{Value, json};
 
-use super::components;
+use super::components::{self, Digests};
 use super::earlier::NAME_THE_FILE;
 use crate::rules::epoch::definitions::{Definition, Definitions, UPSTREAM_OF_KEYS, upstream_of};
 use crate::rules::epoch::versions::{PluginVersion, config_mark, describe, versions};
@@ -136,12 +136,12 @@ impl<'a> Redefinitions<'a> {
     }
 
     /// The edits with their files, and the digests of the added plugins.
-    pub(super) fn finish(self) -> (Vec<(Arc<Path>, Edit)>, HashMap<String, String>) {
+    pub(super) fn finish(self) -> (Vec<(Arc<Path>, Edit)>, Digests) {
         let edits = self
             .added
             .into_iter()
             .map(|((section, name), (file, fields))| (file, Edit::Define(section, name, fields)));
-        (edits.collect(), self.digests)
+        (edits.collect(), Digests(self.digests))
     }
 
     fn old_component(
