@@ -136,6 +136,7 @@ pub struct OverlapTable {
     // These are missing before 0.6.0.
     pub scope_fallback: Option<String>,
     pub only_forms: Option<bool>,
+    pub only_consecutive: Option<bool>,
     pub path: Option<String>,
     pub retention: Option<String>,
 }

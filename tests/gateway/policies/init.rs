@@ -107,7 +107,11 @@ async fn a_replaced_policy_that_made_keys_in_another_way_is_overlapped_also_at_t
 #[test]
 fn init_says_at_once_which_route_gets_no_overlap() {
     for (before, after, warning) in [
-        ("json --caller anyone", "json --caller authorization", "--against store"),
+        (
+            "json --caller anyone",
+            "json --caller authorization",
+            "--against .replaced-oncegate.toml",
+        ),
         ("webhooks", "graphql --caller anyone", "`receive-webhook` is not in the new file"),
     ] {
         let directory = tempfile::tempdir().expect("a directory");

@@ -128,6 +128,11 @@ pub(super) fn run(init: &Init) -> Result<(), Failure> {
     let mut policy = first_policy(&starter, &setup, &key).map_err(Failure::Invalid)?;
     let replaced = setup.replaced.as_deref().unwrap_or_default();
     let keys = earlier_keys::carry(file, replaced, &mut policy.text);
+    if keys.is_err() {
+        let copy = earlier_keys::copy_of(file);
+        save(&copy, replaced, true, true)
+            .with_context(|| format!("{} cannot be written", copy.display()))?;
+    }
     let mut out = output();
     if is_printed {
         return Ok(out.write_all(policy.text.as_bytes())?);

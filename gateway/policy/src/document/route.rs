@@ -463,6 +463,12 @@ table! {
             absent "unchanged";
             example true;
         },
+        /// With `false`, the route's `only_consecutive` does not let a request run again that has a key by this
+        /// overlap. `true` has no effect.
+        "only_consecutive" => only_consecutive: bool {
+            absent "unchanged";
+            example false;
+        },
         /// `match.path` before the change, if the plugins read its parameters and their names have changed.
         /// The overlap then applies only to requests with such a path.
         "path" => path: PathPattern {

@@ -129,6 +129,7 @@ impl Overlap {
                 let [old] = rules.as_slice() else { return None };
                 if old.only_forms != only_forms
                     || old.scope_fallback.is_some()
+                    || old.only_consecutive.is_some()
                     || old.path.is_some()
                     || old.retention.is_some()
                 {
@@ -149,7 +150,7 @@ impl Overlap {
                 let fingerprint = old.fingerprint.to_own();
                 let scope = (&old.scope).into();
                 own::Overlap::Until(vec![old_keys!(old => OwnOldKeys {
-                    scope, fingerprint, only_forms, scope_fallback: None, path: None, retention: None
+                    scope, fingerprint, only_forms, scope_fallback: None, only_consecutive: None, path: None, retention: None
                 })])
             }
         }

@@ -136,6 +136,8 @@ pub struct OldKeys {
     pub fingerprint: FingerprintRule,
     /// The previous `only_forms`.
     pub only_forms: bool,
+    /// The previous `only_consecutive`, if the overlap names it.
+    pub only_consecutive: Option<bool>,
     /// The previous path, if the plugins must see its parameters. The rule has no key for any other path.
     pub path: Option<PathPattern>,
     /// The previous `retention`, if the rule's records must not be kept for the present one.

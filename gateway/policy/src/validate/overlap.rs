@@ -84,6 +84,7 @@ fn old_keys(
         only_forms: document.only_forms.value().unwrap_or(guard.only_forms),
         scope_fallback: (document.scope_fallback.value())
             .map(|entries| entries.0.into_iter().map(|entry| entry.0).collect()),
+        only_consecutive: document.only_consecutive.value(),
         path: document.path.value(),
         retention: document.retention.value(),
     };

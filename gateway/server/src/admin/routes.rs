@@ -240,6 +240,7 @@ fn overlap_table(old: &OldKeys) -> api::OverlapTable {
         scope_fallback,
         fingerprint,
         only_forms,
+        only_consecutive,
         path,
         retention,
     } = old;
@@ -251,6 +252,7 @@ fn overlap_table(old: &OldKeys) -> api::OverlapTable {
         fingerprint: describe_comparison(fingerprint),
         scope_fallback: scope_fallback.as_deref().map(ScopeFallback::describe_entries),
         only_forms: Some(*only_forms),
+        only_consecutive: *only_consecutive,
         path: path.as_ref().map(|path| path.as_str().to_owned()),
         retention: retention.map(oncegate_config::time::format_duration),
     }

@@ -117,6 +117,9 @@ pub(super) async fn init(
     arguments.extend(recipe.caller.iter().flat_map(|caller| ["--caller", caller]));
     let output = member.run(&[&arguments, options].concat()).await?;
     ensure!(output.code == Some(0), "`init` failed: {}", output.err);
+    if output.err.contains("run: oncegate ") {
+        member.follow(&output.err).await?;
+    }
     // The records must outlive the sequence, also on a busy machine.
     let policy = fs::read_to_string(member.file())?;
     let longer = ["10s", "1m"].iter().fold(policy, |policy, short| {

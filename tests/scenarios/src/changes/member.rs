@@ -30,6 +30,8 @@ pub(super) struct Member {
     gateway: Option<Gateway>,
     /// The build that the latest one has overwritten. The operator can get it from their archive.
     overwritten: RefCell<Option<Vec<u8>>>,
+    /// A copy of each policy that has served, with its components, as in a repository.
+    applied: Vec<TempDir>,
 }
 
 impl Member {
@@ -51,6 +53,7 @@ impl Member {
             variables: variables.map(|(name, value)| (name, value.to_owned())).into(),
             gateway: None,
             overwritten: RefCell::default(),
+            applied: Vec::new(),
         })
     }
 
@@ -111,6 +114,16 @@ impl Member {
 
     /// Returns how many refusals there were. Each must end with advice that works.
     pub(super) async fn apply(&mut self, by: Apply) -> Result<usize> {
+        let refusals = self.apply_with_advice(by).await?;
+        let copy = tempfile::tempdir()?;
+        for (name, content) in self.files()? {
+            fs::write(copy.path().join(name), content)?;
+        }
+        self.applied.push(copy);
+        Ok(refusals)
+    }
+
+    async fn apply_with_advice(&mut self, by: Apply) -> Result<usize> {
         let Some(refusal) = self.try_to_apply(by).await? else { return Ok(0) };
         self.follow(&refusal).await.with_context(|| refusal.clone())?;
         match self.try_to_apply(by).await? {
@@ -145,15 +158,22 @@ impl Member {
         Ok(None)
     }
 
-    async fn follow(&self, refusal: &str) -> Result<()> {
+    pub(super) async fn follow(&self, refusal: &str) -> Result<()> {
         let command = refusal.lines().rev().find_map(|line| line.split_once("run: oncegate "));
-        let arguments: Vec<&str> = command.context("it names no command")?.1.split(' ').collect();
+        let mut arguments: Vec<&str> =
+            command.context("it names no command")?.1.split(' ').collect();
         let mut output = self.run(&arguments).await?;
         let wanted =
             output.err.split_once("Save that build as ").and_then(|it| it.1.split_once(", "));
         if let Some((path, _)) = wanted {
             fs::write(path, self.overwritten.take().context("no build was overwritten")?)?;
             output = self.run(&arguments).await?;
+        }
+        if output.err.contains("Name a copy of the earlier policy") {
+            let copy = self.applied.last().context("nothing has served")?.path().join(POLICY);
+            let copy = copy.to_string_lossy();
+            arguments.pop();
+            output = self.run(&[&arguments[..], &[&copy]].concat()).await?;
         }
         ensure!(output.code == Some(0), "the command failed: {}", output.err);
         Ok(())

@@ -1,6 +1,6 @@
 //! Carries the keys of the file that `init --force` replaces over to the new one, as `oncegate overlap` does.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use oncegate_policy::loading::Draft;
@@ -35,4 +35,12 @@ pub(super) fn carry(file: &Path, replaced: &str, text: &mut String) -> Result<Ca
         edited.clone_into(text);
     }
     Ok(carried)
+}
+
+/// Where the replaced file is kept if the new one has no overlap. It is hidden, so that no gateway reads it.
+pub(super) fn copy_of(file: &Path) -> PathBuf {
+    file.with_file_name(format!(
+        ".replaced-{}",
+        file.file_name().unwrap_or_default().to_string_lossy()
+    ))
 }

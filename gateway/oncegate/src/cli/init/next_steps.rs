@@ -42,9 +42,9 @@ pub(super) fn print(
         }
         Err(why) => print_stderr(format_args!(
             "warning: the new file has no overlap: {why}.\n\
-             If the replaced file has served, the gateway can refuse the new one. This writes the overlap\n\
-             (with the embedded store, stop the gateway first):\n\n  {}\n",
-            overlap_command(file, "store")
+             If the replaced file has served, the gateway can refuse the new one. A copy of it was saved.\n\
+             To keep the earlier keys, run: {}\n",
+            overlap_command(file, &super::earlier_keys::copy_of(file).to_string_lossy())
         )),
     }
     let store = policy.store.as_deref().unwrap_or(

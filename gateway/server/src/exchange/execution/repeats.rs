@@ -99,7 +99,8 @@ pub(crate) fn judge(keyed: &Keyed, verdict: ReserveVerdict, record: &Record) -> 
     };
     // The other half of a double click has replaced the record. This request gets that execution's answer.
     let Some(now) = finished.store_time(record) else { return Action::Repeat };
-    let only_consecutive = keyed.buffered.context.guard().only_consecutive;
+    let only_consecutive =
+        keyed.buffered.context.guard().only_consecutive && !keyed.plan.is_never_a_repeat;
     let execution = owner::execution_of(&record.claim.owner);
     let evidence = seen.evidence(&execution, record, now, only_consecutive);
     evidence.map_or(Action::Answer(verdict), Action::Replace)

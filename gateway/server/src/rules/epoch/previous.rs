@@ -86,18 +86,25 @@ pub(super) struct PolicyText {
     pub(super) fingerprint: String,
     /// Releases up to 0.5.0 neither write nor read this and the next fields.
     pub(super) only_forms: Option<bool>,
+    pub(super) only_consecutive: Option<bool>,
     pub(super) path: Option<String>,
     /// In milliseconds.
     pub(super) retention: Option<u64>,
 }
 
 impl PolicyText {
-    pub(super) fn of(rule: KeyRule<'_>, path: &PathPattern, retention: Duration) -> Self {
+    pub(super) fn of(
+        rule: KeyRule<'_>,
+        path: &PathPattern,
+        retention: Duration,
+        only_consecutive: bool,
+    ) -> Self {
         Self {
             plugins: rule.plugins.to_vec(),
             scope: scope_toml(rule.scope),
             fingerprint: fingerprint_toml(rule.fingerprint),
             only_forms: Some(rule.only_forms),
+            only_consecutive: Some(only_consecutive),
             path: Some(path.as_str().to_owned()),
             retention: u64::try_from(retention.as_millis()).ok(),
         }
@@ -109,7 +116,12 @@ pub(super) fn overlaps_of(generation: &Generation, route: &Route) -> Vec<Previou
     let Some(guard) = &route.guard else { return Vec::new() };
     let overlaps = of_overlaps(generation, route).into_iter().map(|(old, epoch)| {
         let path = old.path.as_ref().unwrap_or(&route.matcher.path);
-        let words = PolicyText::of(old.rule(), path, old.retention.unwrap_or(guard.retention));
+        let words = PolicyText::of(
+            old.rule(),
+            path,
+            old.retention.unwrap_or(guard.retention),
+            old.only_consecutive.unwrap_or(guard.only_consecutive),
+        );
         PreviousOverlap { until: old.until, epoch, words: Some(words) }
     });
     overlaps.collect()
@@ -135,7 +147,12 @@ impl PreviousRoutes {
                 overlaps: overlaps_of(before, route),
                 record_lifetime: Some(record_lifetime(guard)),
                 refusal_period: refusal_period(guard),
-                words: PolicyText::of(route.key_rule()?, &route.matcher.path, guard.retention),
+                words: PolicyText::of(
+                    route.key_rule()?,
+                    &route.matcher.path,
+                    guard.retention,
+                    guard.only_consecutive,
+                ),
                 definitions: Arc::clone(&definitions),
                 has_dead_auth: guard.scope.auth().is_some_and(is_dead),
                 endpoints: endpoints(route),

@@ -169,7 +169,13 @@ impl RouteChange<'_> {
             match (covering(&self.former.epoch), returned_to) {
                 (Some(old), _) => notes.push(self.overlapping(old, &changes)?),
                 // That rule has applied all the time since, so it has the records of the later ones.
-                (None, Some(position)) => running.truncate(position),
+                (None, Some(position)) => {
+                    running.truncate(position);
+                    running.retain(|old| !self.is_found_by_another_route(&old.epoch));
+                    notes.push(format!(
+                        "{changes}: this returns to an earlier rule. If clients send a key or a caller that only the later rule has read, their retries run again"
+                    ));
+                }
                 (None, None) if !running.is_empty() && self.corrects_dead_auth() => notes.push(format!(
                     "{changes}: the earlier authenticator has never identified a caller, so it needs no overlap"
                 )),
@@ -204,6 +210,15 @@ impl RouteChange<'_> {
     fn of_route(&self, notes: impl IntoIterator<Item = String>) -> Vec<String> {
         let field = field_of(self.route.operation.as_str());
         notes.into_iter().map(|note| format!("{field}: {note}")).collect()
+    }
+
+    /// After routes were merged, the one route has the overlaps of all. A return gives each its own again.
+    fn is_found_by_another_route(&self, epoch: &Epoch) -> bool {
+        let others = guarded(self.after).filter(|(route, ..)| !std::ptr::eq(*route, self.route));
+        let mut rules = others.flat_map(|(route, _, own)| {
+            of_overlaps(self.after, route).into_iter().map(|(_, old)| old).chain([own])
+        });
+        rules.any(|rule| rule.extends(epoch) || rule.lasting().extends(epoch))
     }
 
     fn corrects_dead_auth(&self) -> bool {

@@ -126,7 +126,12 @@ impl StoredRules {
                     retention_max: guard.retention_max.as_secs(),
                     known_for: refusal_period(guard).as_secs(),
                     record_lifetime: Some(record_lifetime(guard).as_secs()),
-                    words: PolicyText::of(route.key_rule()?, &route.matcher.path, guard.retention),
+                    words: PolicyText::of(
+                        route.key_rule()?,
+                        &route.matcher.path,
+                        guard.retention,
+                        guard.only_consecutive,
+                    ),
                     endpoints: endpoints(route),
                     is_shadow: Some(guard.mode == Mode::Shadow),
                     has_variants: guard.matches_variants,

@@ -37,6 +37,7 @@ pub(super) struct Candidates {
     /// The identity by the current rule, or by the overlap if only that finds a key.
     primary: Option<Identity>,
     replaces_unsettled: bool,
+    is_never_a_repeat: bool,
     has_optional_scope: bool,
     /// The identity of a webhook without its endpoint. Operators search by it.
     searched_as: Option<Identity>,
@@ -91,6 +92,7 @@ pub(super) fn of_all(context: &Context, outputs: RuleOutputs<'_>) -> Identities 
     let receipts =
         context.guard().receipts.then(|| Box::new(Receipts::of_all(context, &outputs.list)));
     let mut all = Candidates { no_key: outputs.no_key, receipts, ..Candidates::default() };
+    all.is_never_a_repeat = outputs.is_never_a_repeat;
     for rule_output in &outputs.list {
         for (secret, is_current) in secrets(context, &rule_output.output) {
             let settings = derivation_settings(context, secret);
@@ -222,6 +224,7 @@ impl Candidates {
         let after = before.split_off(at + 1);
         let primary = before.remove(at);
         let mut plan = Plan::single(key, is_derived, primary);
+        plan.is_never_a_repeat = self.is_never_a_repeat;
         let is_narrowed = self
             .list
             .iter()

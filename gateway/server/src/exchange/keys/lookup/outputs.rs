@@ -39,6 +39,8 @@ pub(super) struct RuleOutputs<'a> {
     pub(super) list: Vec<RuleOutput<'a>>,
     /// Why the current plugins found no key by the route's own rule.
     pub(super) no_key: Option<NoKey>,
+    /// See `Plan::is_never_a_repeat`.
+    pub(super) is_never_a_repeat: bool,
 }
 
 impl Purpose {
@@ -90,6 +92,7 @@ pub(super) async fn all<'a>(
         return Err(failed);
     }
     let (rule, mut list) = (context.rule(), Vec::new());
+    let mut is_never_a_repeat = false;
     for old in overlaps(context, purpose) {
         let Some(old_view) = view_under(old, caller, view) else { continue };
         let has_same_plugins = old.plugins == rule.plugins && old.only_forms == rule.only_forms;
@@ -107,6 +110,7 @@ pub(super) async fn all<'a>(
             Err(_) => {}
         }
         let outputs = by_rule(context, old.rule(), &old_view, output).await?;
+        is_never_a_repeat |= old.only_consecutive == Some(false) && !outputs.is_empty();
         let tenant = caller.under(&old.scope).map(|found| found.tenant.clone());
         list.extend(tenants::apply(context, old.rule(), &tenant.unwrap_or_default(), outputs));
     }
@@ -114,7 +118,7 @@ pub(super) async fn all<'a>(
     let outputs = by_rule(context, rule, view, output).await?;
     list.extend(tenants::apply(context, rule, &caller.tenant, outputs));
     credentials::add(context, caller, &mut list);
-    Ok(RuleOutputs { list, no_key })
+    Ok(RuleOutputs { list, no_key, is_never_a_repeat })
 }
 
 /// The outputs by one rule: those of today's plugins, and then those of earlier releases.

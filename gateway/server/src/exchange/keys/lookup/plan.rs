@@ -24,6 +24,8 @@ pub(crate) struct Plan {
     pub(crate) has_earlier_record: bool,
     /// Whether the request may replace another one that has its key and no final answer.
     pub(crate) replaces_unsettled: bool,
+    /// Whether it has a key by an overlap from before the route got `only_consecutive`, which then does not apply.
+    pub(crate) is_never_a_repeat: bool,
     /// Whether a request for a tenant may be holding the primary record. See [`super::tenants`].
     pub(crate) may_be_held_by_tenant: bool,
     /// Whether the caller is a credential, whose records a user may be holding. See [`super::credentials`].
@@ -108,6 +110,7 @@ impl Plan {
             after: Vec::new(),
             has_earlier_record: false,
             replaces_unsettled: false,
+            is_never_a_repeat: false,
             may_be_held_by_tenant: false,
             may_be_held_by_user: false,
             mark: if is_derived { TokenSuffix::Derived } else { TokenSuffix::Sent },

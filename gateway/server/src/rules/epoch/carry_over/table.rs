@@ -66,6 +66,14 @@ pub(super) fn write(
     {
         table["only_forms"] = json!(only_forms);
     }
+    // Otherwise a retry by the old plugins would count as a deliberate repeat, and run again.
+    if new.guard.only_consecutive
+        && words.only_consecutive != Some(true)
+        && differs("key")
+        && properties.iter().any(|plugin| plugin.may_derive)
+    {
+        table["only_consecutive"] = false.into();
+    }
     let path = words.path.as_ref().and_then(|path| PathPattern::parse(path).ok());
     if path.is_some_and(|was| was.param_names() != new.route.matcher.path.param_names())
         && properties.iter().any(|plugin| plugin.may_read_path_parameters)
