@@ -106,6 +106,7 @@ impl PathPattern {
 
     /// The parameters of a path, or `None` if it does not match. Letter case and a final slash do not count, as on a
     /// route with `variants`.
+    #[doc(hidden)]
     pub fn params_if_matching(&self, sent: &str) -> Option<Vec<(String, String)>> {
         let canonical = path::canonical(sent).unwrap_or(sent.into());
         let mut parts = canonical.strip_prefix('/')?.split('/');
