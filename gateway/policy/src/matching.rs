@@ -10,5 +10,5 @@ pub(crate) mod variants;
 
 pub use self::matcher::{Matcher, RouteMatch};
 pub use self::path::{AmbiguousPaths, PathError, canonical};
-pub use self::pattern::{PathPattern, SEGMENTS_MAX, Segment};
+pub use self::pattern::{PathPattern, SEGMENTS_MAX, Segment, params_if_matching};
 pub use self::route_index::RouteIndex;

@@ -63,7 +63,7 @@ pub(super) async fn compare(
             writeln!(out, "  {}", line.text)?;
         }
         let review = epoch::review(&before, after, SystemTime::now());
-        let review = review.advising(&epoch::overlap_command(new, old));
+        let review = epoch::with_advice(review, &epoch::overlap_command(new, old));
         let other_store = other_store_note(&store, &settings.store);
         for note in review.accepted()?.into_iter().chain(other_store) {
             writeln!(out, "warning: {note}")?;
@@ -118,7 +118,7 @@ async fn compare_with_store(
         writeln!(out, "  the store remembers no policies")?;
         return Ok(());
     };
-    for note in review.advising(&epoch::overlap_command(new, STORE)).accepted()? {
+    for note in epoch::with_advice(review, &epoch::overlap_command(new, STORE)).accepted()? {
         writeln!(out, "warning: {note}")?;
     }
     writeln!(out, "  a start forgets no key unseen")?;

@@ -104,24 +104,6 @@ impl PathPattern {
         self.segments.iter().filter_map(name).collect()
     }
 
-    /// The parameters of a path, or `None` if it does not match. Letter case and a final slash do not count, as on a
-    /// route with `variants`.
-    #[doc(hidden)]
-    pub fn params_if_matching(&self, sent: &str) -> Option<Vec<(String, String)>> {
-        let canonical = path::canonical(sent).unwrap_or(sent.into());
-        let mut parts = canonical.strip_prefix('/')?.split('/');
-        for segment in &self.segments {
-            let part = parts.next().unwrap_or_default();
-            match segment {
-                Segment::Literal(text) if text.eq_ignore_ascii_case(part) => {}
-                Segment::Param(_) if !part.is_empty() => {}
-                Segment::Rest(_) => return Some(self.params(&canonical)),
-                Segment::Literal(_) | Segment::Param(_) => return None,
-            }
-        }
-        parts.all(str::is_empty).then(|| self.params(&canonical))
-    }
-
     /// Extracts the names and values of the parameters from a matching path.
     pub(crate) fn params(&self, path: &str) -> Vec<(String, String)> {
         let mut params = Vec::new();
@@ -233,6 +215,23 @@ fn parse_segment(text: &str) -> Result<Segment, String> {
         true => Segment::Rest(name.to_owned()),
         false => Segment::Param(name.to_owned()),
     })
+}
+
+/// The parameters of a path, or `None` if it does not match. Letter case and a final slash do not count, as on a
+/// route with `variants`.
+pub fn params_if_matching(pattern: &PathPattern, sent: &str) -> Option<Vec<(String, String)>> {
+    let canonical = path::canonical(sent).unwrap_or(sent.into());
+    let mut parts = canonical.strip_prefix('/')?.split('/');
+    for segment in &pattern.segments {
+        let part = parts.next().unwrap_or_default();
+        match segment {
+            Segment::Literal(text) if text.eq_ignore_ascii_case(part) => {}
+            Segment::Param(_) if !part.is_empty() => {}
+            Segment::Rest(_) => return Some(pattern.params(&canonical)),
+            Segment::Literal(_) | Segment::Param(_) => return None,
+        }
+    }
+    parts.all(str::is_empty).then(|| pattern.params(&canonical))
 }
 
 impl Read for PathPattern {

@@ -297,7 +297,7 @@ impl Reloader {
         };
         let (change, keys, guards, kept, waits_whole) =
             self.gateway.blocking_pool.run(comparing).await;
-        match keys.advising(&self.overlap_command).accepted() {
+        match epoch::with_advice(keys, &self.overlap_command).accepted() {
             Err(problems) => self.reject(problems.to_string()),
             Ok(_) if waits_whole => self.hold_back(change, &kept),
             Ok(notes) => self.apply(change, notes, guards, kept).await,

@@ -37,7 +37,7 @@ use crate::rules::epoch::carry_over::KeyHistory;
 use crate::rules::epoch::removed::RemovedGuards;
 use crate::rules::epoch::review::Review;
 use crate::rules::epoch::stored::{self, StoredRules, secrets_of};
-use crate::rules::epoch::{format_time, overlap_command};
+use crate::rules::epoch::{format_time, overlap_command, with_advice};
 use crate::rules::generation::Generation;
 
 const NOTICES_MAX: usize = 16;
@@ -149,7 +149,7 @@ impl History {
         };
         match policy.filter(|_| review.needs_overlap()) {
             _ if review.problems.is_empty() || earlier == EarlierKeys::Forget => {}
-            Some(policy) => review = review.advising(&overlap_command(policy, "store")),
+            Some(policy) => review = with_advice(review, &overlap_command(policy, "store")),
             None => {
                 let rule = "The store holds records that were made by other rules, so the gateway does not \
                     start. To start all the same, and forget those keys, add --forget-earlier-keys to \

@@ -31,7 +31,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 pub use self::advice::overlap_command;
-pub use self::review::{Review, review};
+pub use self::review::{Review, review, with_advice};
 pub(crate) use self::tenant_setting::TenantSetting;
 use self::versions::{VersionSet, versions};
 use super::generation::Generation;

@@ -51,21 +51,19 @@ impl Review {
         self.problems.iter().any(|one| one.rule.ends_with(RUNS_AGAIN))
     }
 
-    /// Ends the problems with `command`, if that solves one of them. See [`super::overlap_command`].
-    #[doc(hidden)]
-    #[must_use]
-    pub fn advising(mut self, command: &str) -> Self {
-        if self.needs_overlap() {
-            let rule = format!("To keep the earlier keys, run: {command}");
-            self.problems.push(Problem { file: None, field: String::new(), rule });
-        }
-        self
-    }
-
     /// The notes, or every problem.
     pub fn accepted(self) -> Result<Vec<String>, Problems> {
         Problems::of(self.problems).map_or(Ok(self.notes), Err)
     }
+}
+
+/// Ends the problems with `command`, if that solves one of them. See [`super::overlap_command`].
+pub fn with_advice(mut review: Review, command: &str) -> Review {
+    if review.needs_overlap() {
+        let rule = format!("To keep the earlier keys, run: {command}");
+        review.problems.push(Problem { file: None, field: String::new(), rule });
+    }
+    review
 }
 
 /// Compares two generations, route by route.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use oncegate_plugin_host as plugin_host;
+use oncegate_policy::matching::params_if_matching;
 use oncegate_policy::routes::{KeyRule, OldKeys, OldRuleUse};
 
 use super::earlier_releases::{self, Today};
@@ -159,7 +160,7 @@ pub(crate) fn view_under(
     }
     let mut view = plugin_host::Request { principal, ..view.with_route(old.operation.as_str()) };
     if let Some(path) = &old.path {
-        view.path_params = path.params_if_matching(&view.path)?;
+        view.path_params = params_if_matching(path, &view.path)?;
     }
     Some(Arc::new(view))
 }
