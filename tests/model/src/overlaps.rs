@@ -44,7 +44,7 @@ enum Attempt {
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Step {
-    Send { attempt: usize, newest: usize },
+    Send { attempt: usize, oldest: usize, newest: usize },
     Continue(usize),
     Crash(usize),
 }
@@ -140,10 +140,13 @@ impl SmallWorld for World {
     fn next(self, mutant: Option<Mutant>) -> Vec<(Step, Self)> {
         let mut all = Vec::new();
         if let Some(attempt) = self.attempts.iter().position(|it| *it == Attempt::Unsent) {
-            all.extend((self.client..RULES).map(|newest| {
-                let sent = self.with(attempt, Attempt::Reserving { newest, next: 0 });
-                (Step::Send { attempt, newest }, sent)
-            }));
+            // By a gateway's own clock, the overlaps before the client's rule may have ended.
+            for oldest in 0..=self.client {
+                all.extend((self.client..RULES).map(|newest| {
+                    let sent = self.with(attempt, Attempt::Reserving { newest, next: oldest });
+                    (Step::Send { attempt, oldest, newest }, sent)
+                }));
+            }
         }
         for attempt in 0..ATTEMPTS {
             if let Some(after) = self.advance(attempt, mutant) {
@@ -169,8 +172,8 @@ impl SmallWorld for World {
 
     fn in_words(self, step: Step) -> String {
         match step {
-            Step::Send { attempt, newest } => {
-                format!("attempt {attempt} reaches a gateway with {newest} overlaps")
+            Step::Send { attempt, oldest, newest } => {
+                format!("attempt {attempt} reaches a gateway with the rules {oldest} to {newest}")
             }
             Step::Continue(attempt) => format!(
                 "attempt {attempt} is {:?}; records: {:?}; executions: {}",
