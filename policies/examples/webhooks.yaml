@@ -11,7 +11,7 @@ edition: 2
 upstream:
   webhooks:
     endpoints: ["http://127.0.0.1:9003"]
-    # Longer than senders wait. What a slow receiver finishes counts for the next delivery.
+    # Longer than senders wait. If a slow receiver finishes, the next delivery gets its response.
     timeout: 2m
 
 plugin:

@@ -68,18 +68,19 @@ use crate::values::edition::{self, Edition};
 table! {
     /// A whole file.
     FileDocument {
-        /// The set of defaults for fields that the policy leaves out. It counts for all files of the
-        /// policy. Write `2` in a new policy, as `oncegate init` does.
+        /// The set of defaults for fields that the policy leaves out. It applies to all files of
+        /// the policy. Write `2` in a new policy, as `oncegate init` does.
         "edition" => edition: Edition {
             default 1;
             see "[Editions](#editions)";
             example 2;
         },
-        /// Where clients connect, and how much one client may take.
+        /// Where clients connect, and the limits for each client.
         "listener" => listener: Section<ListenerDocument> { absent "its defaults"; },
         /// TLS between clients and the gateway.
         "tls" => tls: Section<TlsDocument> { absent "no TLS"; },
-        /// How much all requests together may take. More are refused before anything is reserved.
+        /// Limits for all requests together. Requests above the limits are refused before their
+        /// keys are reserved.
         "overload" => overload: Section<OverloadDocument> { absent "its defaults"; },
         /// The admin API.
         "admin" => admin: Section<AdminDocument> { absent "its defaults"; },
@@ -89,21 +90,21 @@ table! {
         "drain" => drain: Section<DrainDocument> { absent "its defaults"; },
         /// Secrets by name. Keep them out of files: `ONCEGATE_SECRETS__NAME`.
         "secrets" => secrets: Section<Secrets> {},
-        /// Encryption of answers and fingerprints in the store.
+        /// Encryption of responses and fingerprints in the store.
         "sealing" => sealing: Section<SealingDocument> { absent "its defaults"; },
         /// The keys that encrypt records, by name: 32 random bytes in base64 or hexadecimal. All of
         /// them decrypt; the one that `sealing.current` names encrypts. Keep them out of files:
         /// `ONCEGATE_SEALING_KEYS__NAME`.
         "sealing_keys" => sealing_keys: Section<SealingKeysDocument> {},
-        /// How much one plugin may take.
+        /// Resource limits for each plugin.
         "plugin_limits" => plugin_limits: Section<PluginLimitsDocument> { absent "its defaults"; },
-        /// A place for compiled plugins, so that a restart compiles nothing.
+        /// A cache for compiled plugins, so that a restart does not compile them again.
         "plugin_cache" => plugin_cache: Section<PluginCacheDocument> { absent "the user's cache"; },
         /// How plugins with an `oci://` or `https://` address are downloaded and kept.
         "plugin_downloads" => plugin_downloads: Section<PluginDownloadsDocument> { absent "its defaults"; },
         /// How the gateway's own errors look, and where clients read about them.
         "problems" => problems: Section<ProblemsDocument> {},
-        /// Whether requests may be recorded, to try plugins with them.
+        /// Whether requests may be recorded, to test plugins with them.
         "recording" => recording: Section<RecordingDocument> { absent "nothing is recorded"; },
         /// Services that requests are forwarded to.
         "upstream" => upstreams: Named<UpstreamDocument> {},

@@ -20,7 +20,7 @@ table! {
         "jwt" => jwt: JwtDocument {},
         /// Callers send a key that you gave out.
         "api_key" => api_key: ApiKeyDocument {},
-        /// Callers show a TLS client certificate. Its subject names the caller.
+        /// Callers present a TLS client certificate. Its subject identifies the caller.
         "client_certificate" => client_certificate: CertificateName {},
         /// A service of yours authenticates each request.
         "forward" => forward: ForwardAuthDocument {},
@@ -46,7 +46,8 @@ table! {
             required ": without it, a token for another service would be accepted";
             example "payments";
         },
-        /// The claim that is compared with `audience`. For issuers whose access tokens have no `aud`.
+        /// The claim that is compared with `audience`. Use it for issuers whose access tokens have
+        /// no `aud`.
         "audience_claim" => audience_claim: String {
             default "aud";
             see "[Scope](scopes.md)";
@@ -57,7 +58,7 @@ table! {
             required ": the sender of a token must not choose how it is checked";
             example ["RS256"];
         },
-        /// The claim that names the caller. Its value is text or a whole number.
+        /// The claim that identifies the caller. Its value is text or a whole number.
         "claim" => claim: String { default "sub"; },
         /// The claims that say for which organization or tenant the user acts. Each tenant of a user has its
         /// own keys. A token may lack any of these claims.
@@ -120,8 +121,8 @@ table! {
             required "";
             example "X-Api-Key";
         },
-        /// A file with a line for each key: its SHA-256 and the caller's name. The path is relative to the
-        /// file that names it. Changes are noticed.
+        /// A file with a line for each key: its SHA-256 and the caller's name. The path is relative
+        /// to the file that names it. The file is read again when it changes.
         "file" => file: String {
             required "";
             example "partners.txt";
@@ -144,9 +145,10 @@ table! {
         },
         /// Which headers of the request the service gets.
         "headers" => headers: List<Header> { default ["authorization", "cookie"]; },
-        /// What names the caller in its answer: a header, or a field of its JSON, as in `"json:/user/id"`.
+        /// What identifies the caller in the service's response: a header, or a field of its JSON,
+        /// as in `"json:/user/id"`.
         "principal" => principal: PrincipalField {
-            required ": the part of the service's answer that names the caller";
+            required ": the part of the service's response that names the caller";
             example "X-Account";
         },
         /// The fields of that JSON which say for which organization or tenant the user acts. Each tenant of

@@ -48,9 +48,11 @@ table! {
             see "[Presets](contracts.md#presets)";
             example "stripe";
         },
-        /// How refusals look, by the gateway's code, by status (`503`) or by class (`4xx`, `5xx`).
+        /// The format of refusals, by the gateway's code, by status (`503`) or by class (`4xx`,
+        /// `5xx`).
         "refusals" => refusals: Refusals { example { "key-reused": { "status": 409 } }; },
-        /// Request headers that are copied to every answer, at most 32. No credentials or cookies.
+        /// Request headers that are copied to every response, at most 32. No credentials or
+        /// cookies.
         "echo" => echo: List<At<EchoHeader>> { example ["Request-Id"]; },
         /// A header that tells SDKs whether to retry after an error: `true` or `false`.
         "should_retry" => should_retry: AnswerHeader {
@@ -69,7 +71,8 @@ table! {
 table! {
     /// One entry of `contract.refusals`
     RefusalDocument {
-        /// The HTTP status. Only in the entry for a code.
+        /// The HTTP status. Allowed only in the entry for a gateway code, not for a status or
+        /// class.
         "status" => status: usize {
             absent "the gateway's";
             from 400 to 599;

@@ -26,15 +26,17 @@ table! {
             see "[Plugins from a registry](../guide/registries.md)";
             example "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08";
         },
-        /// The version before this one, if both make the same keys. Its records are then still found, and
-        /// the change needs no `overlap`. `oncegate plugin compare` shows whether they do, and prints
-        /// this line. For a `.wasm` file, `sha256` must say which build is meant.
+        /// The previous version of the plugin, if both versions make the same keys. The records of
+        /// the previous version are then still found, and the change needs no `overlap`.
+        /// `oncegate plugin compare` shows whether the keys are the same, and prints this line. For
+        /// a `.wasm` file, you must also set `sha256` to identify the new build.
         "same_keys_as" => same_keys_as: SameKeysAsField {
             see "[Replacing a plugin](../guide/plugins.md#6-replace-it-by-a-new-version)";
             example "sha256:9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08";
         },
-        /// How many requests of one principal an instance may serve. Above 1 the start of a heavy runtime
-        /// is saved, but the plugin can carry what it saw in one request into the answer for a later one.
+        /// How many requests of one principal an instance may serve. A value above 1 saves the
+        /// startup time of a heavy runtime, but the plugin can then carry data from one request
+        /// into its result for a later one.
         "reuse" => reuse: usize {
             absent "`1`; `100` for `builtin:…`";
             from 1 to 100_000;
@@ -48,8 +50,9 @@ table! {
             default {};
             example { "header": "Idempotency-Key" };
         },
-        /// For `builtin:webhook-id`: verify the sender's signature. A route that lists this plugin then
-        /// refuses every request without a valid one, before any plugin is asked. It changes no key.
+        /// For `builtin:webhook-id`: verify the sender's signature. A route that lists this plugin
+        /// then refuses every request without a valid one, before any plugin is called. It changes
+        /// no key.
         "verify" => verify: VerifyDocument {
             absent "no signature is checked";
             see "[Signatures](../guide/webhooks.md#signatures)";

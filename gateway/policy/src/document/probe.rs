@@ -19,22 +19,23 @@ use crate::values::method::Method;
 table! {
     /// `[route.probe]`
     ProbeDocument {
-        /// A plugin that says what to ask and what the answer means, built for the world `probing`.
-        /// Then leave out `method`, `path`, `completed` and `never_happened`.
+        /// A plugin that builds the probe request and interprets the response, built for the world
+        /// `probing`. Then leave out `method`, `path`, `completed` and `never_happened`.
         "plugin" => plugin: At<String> { see "[Probes](probes.md)"; example "payment-state"; },
         /// `GET` or `HEAD`.
         "method" => method: Method { default "GET"; },
-        /// What to ask for: path and query, with placeholders.
+        /// The path and query of the probe request, with placeholders.
         "path" => path: ProbePath {
             absent "required without `plugin`";
             example "/payments/{key}";
         },
-        /// Headers of the question, with placeholders.
+        /// Headers of the probe request, with placeholders.
         "headers" => headers: Named<TemplateText> {
             default {};
             example { "Authorization": "Bearer {secret.probe_token}" };
         },
-        /// How long one answer may take. While a client waits, at most half of `answer_within`.
+        /// The timeout of one probe. While a client is waiting, it is at most half of
+        /// `answer_within`.
         "timeout" => timeout: Duration {
             default "2s";
             from "10ms" to "30s";
@@ -47,26 +48,27 @@ table! {
             see "[Probes](probes.md)";
             example "60s";
         },
-        /// Answers which say that the operation was executed.
+        /// Responses which mean that the operation was executed.
         "completed" => completed: OneOrMore<At<ProbeRuleDocument>> {
             absent "required, unless there is `never_happened` or `plugin`";
             example { "status": [200] };
         },
-        /// Answers which say that the operation was not executed, and will not be.
+        /// Responses which mean that the operation was not executed, and will not be.
         "never_happened" => never_happened: OneOrMore<At<ProbeRuleDocument>> {
             absent "required, unless there is `completed` or `plugin`";
             example { "status": [404] };
         },
-        /// What a retry gets when the operation was executed. With `"none"` it is told that it is done.
-        /// With `"probe"` it gets the answer to the question.
+        /// What a retry gets when the operation was executed. With `"none"` the client is told that
+        /// the operation is done. With `"probe"` it gets the response to the probe.
         "answer" => answer: ProbeAnswer { default "none"; },
-        /// How often the gateway asks in the background. 0 leaves it to retries.
+        /// How many probes the gateway sends in the background. With 0, only a client's retry
+        /// triggers a probe.
         "tries" => tries: usize {
             default 8;
             from 0 to 100;
         },
-        /// The wait before the first question in the background. It doubles from try to try, up to 5m. It
-        /// is also the shortest time between two questions of retries.
+        /// The delay before the first background probe. It doubles with each try, up to 5m. It is
+        /// also the shortest interval between two probes that retries trigger.
         "pause" => pause: Duration {
             default "1s";
             from "10ms" to "5m";
@@ -77,13 +79,13 @@ table! {
 table! {
     /// `completed` and `never_happened` of a route's probe
     ProbeRuleDocument {
-        /// The answer has one of these statuses. A status that says that the question failed is not
-        /// possible (401, 403, 407, 408, 421, 425, 429, 5xx).
+        /// The response has one of these statuses. Statuses which mean that the probe itself failed
+        /// are not allowed (401, 403, 407, 408, 421, 425, 429, 5xx).
         "status" => status: List<At<StatusPattern>> {
             required "";
             example [200];
         },
-        /// The answer is also JSON that has the value of `equals` at this place.
+        /// In addition, the response is JSON and has the value of `equals` at this JSON pointer.
         "pointer" => pointer: JsonPointer { example "/state"; },
         /// The value at `pointer`.
         "equals" => equals: JsonScalar { example "booked"; },

@@ -41,9 +41,10 @@ table! {
             required "";
             example { "methods": ["POST"], "path": "/v1/payments" };
         },
-        /// Paths with `%2F`, `//`, `;`, `\` or double encoding. `"check"` accepts them if no server could
-        /// read them as another guarded route, and the key is not derived. `"allow"` also accepts derived
-        /// keys, and says that the upstream never reads `%2F` as a slash.
+        /// How to treat paths with `%2F`, `//`, `;`, `\` or double encoding. `"check"` accepts them
+        /// if no server could read them as another guarded route, and the key is not derived.
+        /// `"allow"` also accepts derived keys, and declares that the upstream never reads `%2F` as
+        /// a slash.
         "ambiguous_paths" => ambiguous_paths: AmbiguousPaths {
             default "check";
             see "[Spelling](routing.md#spelling)";
@@ -53,7 +54,7 @@ table! {
             required "";
             example "payments";
         },
-        /// How long an answer may take on this route.
+        /// How long a response may take on this route.
         "upstream_timeout" => upstream_timeout: Duration {
             absent "the upstream's `timeout`";
             from "10ms" to "1h";
@@ -65,23 +66,23 @@ table! {
             see "[Errors](headers-and-errors.md#errors)";
             example "error";
         },
-        /// The published contract of the API: status, code and headers of refusals, and request headers
-        /// that every answer echoes.
+        /// The published contract of the API: status, code and headers of refusals, and request
+        /// headers that every response echoes.
         "contract" => contract: ContractField {
             see "[Contracts](contracts.md)";
             example "stripe";
         },
-        /// Names of plugins that make the key, asked in this order. The first key counts. A route without
-        /// `key` is not protected.
+        /// Names of plugins that make the key, called in this order. The first key that is found is
+        /// used. A route without `key` is not protected.
         "key" => key: List<At<String>> {
             example ["client-key"];
         },
-        /// What becomes of a request without a key: refused, or forwarded unprotected and counted.
+        /// What happens to a request without a key: refused, or forwarded unprotected and counted.
         "missing_key" => missing_key: MissingKey {
             default "reject";
             see "[Requests without a key](routing.md#requests-without-a-key)";
         },
-        /// What becomes of a request that lacks the header, cookie or credential of its scope, such
+        /// What happens to a request that lacks the header, cookie or credential of its scope, such
         /// as a sign-in. With an authenticator, `"forward"` also lets a bad credential pass if the
         /// request has no key.
         "missing_scope" => missing_scope: MissingKey {
@@ -91,32 +92,33 @@ table! {
         /// With `true`, only HTML forms need a key or get a derived one. Other bodies, and calls that a
         /// browser marks as those of a script, are forwarded unprotected unless the client sends a key.
         "only_forms" => only_forms: bool { default false; },
-        /// With `true`, a derived key marks a duplicate only if its caller has sent no other write in
-        /// between. "Revoke, grant, revoke" then runs three times, and a double click once. Not with
-        /// `scope = "shared"`.
+        /// With `true`, a derived key marks a duplicate only if its caller has sent no other write
+        /// in between. "Revoke, grant, revoke" then runs three times, and a double click runs once.
+        /// It cannot be combined with `scope = "shared"`.
         "only_consecutive" => only_consecutive: bool { default false; },
-        /// With `true` you state that a retry has the same `Authorization` as its first attempt. It only
-        /// ends the warning about refreshed tokens.
+        /// With `true` you state that a retry has the same `Authorization` as its first attempt.
+        /// Its only effect is to silence the warning about refreshed tokens.
         "stable_scope" => stable_scope: bool { default false; },
-        /// Whose keys the route holds: those of an authenticated caller, of a header's or a
-        /// cookie's value, or shared by all clients.
+        /// To whom a key belongs: an authenticated caller, the value of a header or cookie, or all
+        /// clients together (shared).
         "scope" => scope: ScopeField {
             absent "required with `key`";
             see "[Scope](scopes.md)";
             example { "header": "X-Api-Key" };
         },
-        /// What identifies a caller whom `scope` does not identify. Beside a header, it is one other header.
-        /// Beside an authenticator, it lists headers and `"cookie:NAME"`: a credential that is no user's,
-        /// such as an API key, is then its own caller, and your API decides whether to accept it.
+        /// What identifies a caller whom `scope` does not identify. If `scope` is a header, this is
+        /// one other header. If `scope` is an authenticator, this lists headers and
+        /// `"cookie:NAME"`. A credential that belongs to no user, such as an API key, then counts
+        /// as a caller of its own, and your API decides whether to accept it.
         "scope_fallback" => scope_fallback: OneOrMore<FallbackEntry> {
             see "[Callers who are not users](scopes.md#callers-who-are-not-users)";
             example "X-Api-Key";
         },
         /// What must be equal in two requests with the same key.
         "fingerprint" => fingerprint: FingerprintDocument { default { "mode": "raw" }; },
-        /// What becomes of earlier keys after a change of `operation`, `key`, `scope` or `fingerprint`:
-        /// they count until a moment, or are forgotten. A list has one table for each change, the oldest
-        /// first. `oncegate overlap` writes this setting.
+        /// What happens to earlier keys after a change of `operation`, `key`, `scope` or
+        /// `fingerprint`: they stay valid until a given time, or are forgotten. A list has one
+        /// table for each change, the oldest first. `oncegate overlap` writes this setting.
         "overlap" => overlap: OverlapField {
             see "[Overlap](../operations/changing.md#overlap)";
             example { "until": "2027-01-31T00:00:00Z", "scope": { "header": "X-Api-Key" } };
@@ -126,7 +128,7 @@ table! {
             default "24h";
             from "1s" to "90d";
         },
-        /// How long an answer that reached no client is kept, if that is longer than `retention`.
+        /// How long a response that reached no client is kept, if that is longer than `retention`.
         "keep_undelivered" => keep_undelivered: Duration {
             absent "`retention`";
             from "1s" to "90d";
@@ -164,93 +166,99 @@ table! {
             default "30s";
             from "100ms" to "1h";
         },
-        /// How long the client waits. Then it gets 504 "still running", and the answer is stored when it
-        /// comes. It must be shorter than the upstream's timeout.
+        /// How long the client waits. After that, the client gets 504 "still running", and the
+        /// response is stored when it comes. It must be shorter than the upstream's timeout.
         "answer_within" => answer_within: Duration {
             from "10ms" to "1h";
             example "10s";
         },
-        /// What a second request with the key gets while the first one runs: an answer at once, or the
-        /// first one's answer if it comes in time. It waits without polling, also when the first one runs
-        /// in another gateway. If that one died, this is noticed when its lease is over. At most 100
-        /// requests wait for one key and 10,000 in one gateway; more are answered at once. gRPC calls wait
-        /// for 30 seconds by default in every edition. A waiting request joins a running stream.
+        /// What a second request with the same key gets while the first one is running: an
+        /// immediate response, or the response to the first request if that arrives in time. The
+        /// second request waits without polling, even if the first one runs in another gateway. If
+        /// that gateway died, this is noticed when its lease expires. At most 100 requests wait for
+        /// one key, and 10,000 in one gateway; further requests get an immediate response. gRPC
+        /// calls wait for 30 seconds by default in every edition. A waiting request joins a running
+        /// stream.
         "in_flight" => in_flight: InFlight {
             default "conflict";
             see "[Editions](#editions)";
             example { "wait": "5s" };
         },
-        /// The status of the answer "in progress".
+        /// The status of the "in progress" response.
         "in_flight_status" => in_flight_status: u16 {
             default 409;
             among [409, 423, 425, 429];
         },
-        /// What the statuses of the upstream mean. Those of gRPC and Connect go by name: `"ABORTED"`.
+        /// What the statuses of the upstream mean. gRPC and Connect statuses are written by name:
+        /// `"ABORTED"`.
         "settle" => settle: SettleDocument {
             absent "[the usual meanings](statuses.md)";
             example { "release": [409], "store": [500] };
         },
-        /// What a retry of an operation with an unknown outcome gets. With `"hold"` it is refused. With
-        /// `"retry"` it runs again: only for an upstream that itself refuses a key which it has seen.
+        /// What a retry of an operation with an unknown outcome gets. With `"hold"` it is refused.
+        /// With `"retry"` it runs again. Use that only for an upstream that itself refuses a key
+        /// which it has seen.
         "on_unknown" => on_unknown: OnUnknown { default "hold"; },
-        /// With `true`, the upstream keeps a receipt in the transaction of each execution. The gateway
-        /// uses it to find out what became of a request with an unknown outcome.
+        /// With `true`, the upstream keeps a receipt in the transaction of each execution. The
+        /// gateway uses it to find out what happened to a request with an unknown outcome.
         "receipts" => receipts: bool {
             default false;
             see "[Receipts](../guide/receipts.md)";
         },
-        /// How to ask the upstream what became of a key with an unknown outcome.
+        /// How to ask the upstream what happened to a key with an unknown outcome.
         "probe" => probe: ProbeDocument {
             see "[Probes](probes.md)";
             example { "path": "/payments/{key}", "never_happened": { "status": [404] } };
         },
-        /// What becomes of a request when the store does not answer: refused, or forwarded unprotected and
-        /// counted.
+        /// What happens to a request when the store does not respond: refused, or forwarded
+        /// unprotected and counted.
         "on_store_error" => on_store_error: OnStoreError { default "reject"; },
-        /// What becomes of a request when a plugin fails: refused, given to the next plugin, or forwarded
-        /// unprotected and counted. With `"next"`, a plugin that fails only now and then gives one operation
-        /// two keys. If there was only no room for the plugin, the next one is not asked.
+        /// What happens to a request when a plugin fails: refused, given to the next plugin, or
+        /// forwarded unprotected and counted. With `"next"`, a plugin that fails only now and then
+        /// gives one operation two keys. If the plugin failed only because the gateway had no
+        /// capacity to run it, the next plugin is not called.
         "on_plugin_error" => on_plugin_error: OnPluginError { default "reject"; },
-        /// The header in which the key goes upstream. Without this field, a derived key goes only with a
-        /// request that has a body, a `probe` or `on_unknown = "retry"`. `false` or `"none"` sends no key,
-        /// also not the client's.
+        /// The header in which the key is sent to the upstream. Without this field, a derived key
+        /// is sent only with a request that has a body, a `probe` or `on_unknown = "retry"`.
+        /// `false` or `"none"` sends no key, not even the client's.
         "forward_as" => forward_as: ForwardAs {
             default "Idempotency-Key";
             see "[Requests without a body](../guide/coming-from.md#requests-without-a-body)";
         },
         /// Whether the upstream gets the fence, a number that rises with every reservation of a key.
         "forward_fence" => forward_fence: bool { default false; },
-        /// Reserve the key first, and mark the request as sent in a second step. This costs one more store
-        /// command. A key whose gateway died before sending is then free again by itself.
+        /// Reserve the key first, and mark the request as sent in a second step. This costs one
+        /// more store command. A key whose gateway died before sending is then freed automatically.
         "two_phase" => two_phase: bool { default false; },
         /// The largest request body.
         "max_body" => max_body: Size {
             default "1MiB";
             from "1B" to "64MiB";
         },
-        /// The largest answer that is kept. A larger one is passed on whole, and a retry is told that it
-        /// was not kept.
+        /// The largest response that is kept. A larger one is passed on whole, and a retry is told
+        /// that it was not kept.
         "max_answer" => max_answer: Size {
             default "1MiB";
             from "1B" to "64MiB";
         },
-        /// Answers that flow to the client piece by piece.
+        /// Settings for responses that are streamed to the client.
         "stream" => stream: StreamDocument {
             default { "answers": "by-type" };
             see "[Streams](../guide/streams.md)";
         },
-        /// Further headers that a replay leaves out. One `*` stands for any text.
+        /// Additional headers that a replay leaves out. One `*` stands for any text.
         "replay_drop" => replay_drop: List<HeaderPattern> {
             default [];
             example ["X-Shard"];
         },
-        /// Headers that a replay keeps although it usually leaves them out. They are stored with the answer.
+        /// Headers that a replay keeps although it usually leaves them out. They are stored with
+        /// the response.
         "replay_keep" => replay_keep: List<Header> {
             default [];
             see "[Signing in](../guide/forms.md#signing-in)";
             example ["Date"];
         },
-        /// Protect the route, or only watch it.
+        /// Protect the route, or only observe it (shadow mode).
         "mode" => mode: Mode {
             default "enforce";
             see "[Shadow mode](#shadow-mode)";
@@ -264,9 +272,9 @@ pub(crate) const EXPIRED_STATUS: u16 = 410;
 table! {
     /// `after_retention = { … }` of a route
     AfterRetentionDocument {
-        /// How long a key is remembered after its record has expired. A retry in that time is refused. A
-        /// key costs about 300 bytes of Redis memory, or 140 on disk. This counts for keys that are reserved
-        /// from now on.
+        /// How long a key is remembered after its record has expired. A retry in that time is
+        /// refused. A key costs about 300 bytes of Redis memory, or 140 on disk. The setting
+        /// applies to keys that are reserved from now on.
         "refuse_for" => refuse_for: Duration {
             required "";
             from "1s" to "366d";
@@ -294,8 +302,8 @@ table! {
             absent "any";
             example ["POST"];
         },
-        /// With `true`, a guarded route also takes its path in any letter case, and with or without a
-        /// final slash.
+        /// With `true`, a guarded route also matches its path in any letter case, and with or
+        /// without a trailing slash.
         "variants" => variants: bool {
             default false;
             see "[Matching](routing.md#matching)";
@@ -319,7 +327,7 @@ table! {
         },
         /// JSON pointers (RFC 6901) to what is not compared. With `mode = "json"` or `"media-type"`.
         "ignore" => ignore: List<JsonPointer> { example ["/sent_at"]; },
-        /// Further headers that must be equal.
+        /// Additional headers that must be equal.
         "headers" => headers: List<Header> {
             default [];
             example ["X-Account"];
@@ -347,8 +355,8 @@ table! {
         "auth" => auth: String { absent "none"; example "customers"; },
         /// A header. A key belongs to the value of this header.
         "header" => header: Header { absent "none"; example "X-Api-Key"; },
-        /// A cookie. A key belongs to the value of this cookie. Beside `header`, a request needs only one
-        /// of the two.
+        /// A cookie. A key belongs to the value of this cookie. If `header` is also set, a request
+        /// needs only one of the two.
         "cookie" => cookie: CookieName {
             absent "none";
             see "[Cookies](scopes.md#cookies)";
@@ -427,7 +435,8 @@ impl Read for OverlapField {
 table! {
     /// `overlap = { … }` of a route: its settings before a change
     OverlapDocument {
-        /// When the last retry of an earlier key may come, as text or as a TOML date.
+        /// The latest time at which a retry of an earlier key may arrive, as text or as a TOML
+        /// date.
         "until" => until: UtcTime {
             required ": when the last retry of an old key may come";
             example "2027-01-31T00:00:00Z";
@@ -438,7 +447,8 @@ table! {
             example "pay";
         },
         /// The plugins before the change, by the names that they have today. While this is set,
-        /// `on_unknown = "retry"` acts as `"hold"`, because the upstream knows an attempt by its key.
+        /// `on_unknown = "retry"` acts as `"hold"`, because the upstream recognizes an attempt by
+        /// its key.
         "key" => key: List<At<String>> {
             absent "unchanged";
             example ["client-key-old"];
@@ -463,8 +473,8 @@ table! {
             absent "unchanged";
             example true;
         },
-        /// With `false`, the route's `only_consecutive` does not let a request run again that has a key by this
-        /// overlap. `true` has no effect.
+        /// With `false`, the route's `only_consecutive` does not apply to a request that gets a key
+        /// from this overlap, so such a request does not run again. `true` has no effect.
         "only_consecutive" => only_consecutive: bool {
             absent "unchanged";
             example false;
@@ -488,40 +498,40 @@ table! {
 table! {
     /// `settle = { … }` of a route
     SettleDocument {
-        /// Final: the answer is kept and replayed.
+        /// Final: the response is kept and replayed.
         "store" => store: List<At<StatusEntry>> {
             default [];
             example [404];
         },
-        /// Not executed: the key is free again.
+        /// The request was not executed: the key is freed.
         "release" => release: List<At<StatusEntry>> {
             default [];
             example [409];
         },
-        /// It may have run.
+        /// The request may have run: the outcome is unknown.
         "unknown" => unknown: List<At<StatusEntry>> {
             default [];
             example ["5xx"];
         },
         /// With `true`, a 408 or 503 frees the key only with evidence that nothing was executed:
-        /// `Retry-After`, `Idempotency-Status: released`, a proxy's proof, or the status in `release`.
-        /// Timeouts give these statuses while the work goes on.
+        /// `Retry-After`, `Idempotency-Status: released`, a proxy's proof, or the status in
+        /// `release`. A timeout can produce these statuses while the work is still running.
         "require_evidence" => require_evidence: bool {
             default false;
             see "[Timeouts](statuses.md#timeouts-that-answer-503-or-408)";
         },
-        /// With `true`, 407, 411, 426, 428, 431 and 511 free the key, unless a list names them. HTTP
-        /// defines them as refusals of a request's headers.
+        /// With `true`, 407, 411, 426, 428, 431 and 511 free the key, unless one of the lists
+        /// contains them. HTTP defines them as refusals of a request's headers.
         "release_refusals" => release_refusals: bool {
             default false;
             see "[Refusals](statuses.md#refusals-that-ask-for-the-request-again)";
         },
-        /// Whether answers are kept. With `false`, a retry is told that the operation is done, and not what
-        /// it answered.
+        /// Whether responses are stored. With `false`, a retry is told that the operation is done,
+        /// but does not get the original response.
         "keep" => keep: bool { default true; },
-        /// A plugin that is asked first, built for the world `settling`.
+        /// A plugin that is consulted before the lists, built for the world `settling`.
         "plugin" => plugin: At<String> {
-            see "[What an answer means](statuses.md)";
+            see "[What a response means](statuses.md)";
             example "payment-state";
         },
     }

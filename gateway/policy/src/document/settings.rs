@@ -34,47 +34,49 @@ table! {
         "take_over" => take_over: bool { default true; },
         /// Threads that serve clients.
         "threads" => threads: usize {
-            absent "one for each processor, within the limit of the control group";
+            absent "one for each CPU, within the limit of the control group";
             from 1 to 1_024;
-            see "[Processors and memory](../operations/resources.md#processors-and-memory)";
+            see "[CPUs and memory](../operations/resources.md#processors-and-memory)";
             example 4;
         },
         /// Accept HTTP/2 without TLS, by prior knowledge. With TLS the client chooses the version.
         "h2c" => h2c: bool { default false; },
-        /// Load balancers that send a PROXY header (version 1 or 2). From them the header is
-        /// required. From others it is an error.
+        /// Load balancers that send a PROXY header (version 1 or 2). They must send the header.
+        /// From any other address, the header is an error.
         "proxy_protocol_from" => proxy_protocol_from: List<IpNet> {
             default [];
             example ["10.0.0.0/24"];
         },
-        /// Proxies in front of the gateway whose `Forwarded` and `X-Forwarded-*` headers are believed.
+        /// Proxies in front of the gateway whose `Forwarded` and `X-Forwarded-*` headers are
+        /// trusted.
         "trusted_proxies" => trusted_proxies: List<IpNet> {
             default [];
             example ["10.0.0.0/24"];
         },
-        /// From the connection to its first byte.
+        /// The time limit from the connection to its first byte.
         "first_byte_timeout" => first_byte_timeout: Duration {
             default "5s";
             from "100ms" to "1h";
         },
-        /// From the first byte to the end of the TLS handshake.
+        /// The time limit from the first byte to the end of the TLS handshake.
         "handshake_timeout" => handshake_timeout: Duration {
             default "5s";
             from "100ms" to "1h";
         },
-        /// From the first byte of a request to the end of its headers. A slower client gets 408.
+        /// The time limit from the first byte of a request to the end of its headers. A slower
+        /// client gets 408.
         "header_timeout" => header_timeout: Duration {
             default "10s";
             from "100ms" to "1h";
         },
-        /// From the end of the headers to the end of a guarded request's body, whatever its size. A
-        /// slower client gets 408.
+        /// The time limit from the end of the headers to the end of a guarded request's body,
+        /// whatever its size. A slower client gets 408.
         "body_timeout" => body_timeout: Duration {
             absent "30s, and one more second for each 32KiB that has arrived";
             from "100ms" to "1h";
             example "30s";
         },
-        /// How long a connection without a running request is kept. While three quarters of
+        /// How long an idle keep-alive connection stays open. While three quarters of
         /// `max_connections` or `max_connections_per_address` are in use, it is at most 60s. The
         /// default is longer than load balancers keep their connections.
         "idle_timeout" => idle_timeout: Duration {
@@ -82,59 +84,63 @@ table! {
             from "100ms" to "1d";
             see "[Idle connections](../operations/deployment.md#idle-connections)";
         },
-        /// How long a client may take nothing of its answer. Then the connection is closed.
+        /// How long a client may go without reading any of its response. After that, the connection
+        /// is closed.
         "write_timeout" => write_timeout: Duration {
             default "60s";
             from "100ms" to "1h";
         },
-        /// How much of a body must arrive in a second while the gateway waits for it. This counts
+        /// How much of a body must arrive in a second while the gateway waits for it. This applies
         /// after a grace period of 5s. A slower client gets 408.
         "min_body_rate" => min_body_rate: Size {
             default "1KiB";
             from "1B" to "1GiB";
         },
-        /// Connections at a time. Further clients wait until one ends.
+        /// The maximum number of concurrent connections. Further clients wait until one ends.
         "max_connections" => max_connections: usize {
             default 4096;
             from 1 to 1_000_000;
         },
-        /// Connections at a time from one IPv4 address or one IPv6 /64 network. Further ones are closed.
+        /// The maximum number of concurrent connections from one IPv4 address or one IPv6 /64
+        /// network. Further ones are closed.
         "max_connections_per_address" => max_connections_per_address: usize {
             default 1024;
             from 1 to 1_000_000;
         },
-        /// Requests on one connection. It is closed after the last answer, which says so.
+        /// The maximum number of requests on one connection. The last response announces that the
+        /// connection will be closed.
         "max_requests" => max_requests: usize {
             default 1000;
             from 1 to 1_000_000;
         },
-        /// Length of path and query together. A longer one gets 414.
+        /// The maximum length of path and query together. A longer one gets 414.
         "max_target" => max_target: Size {
             default "8KiB";
             from "256B" to "64KiB";
         },
-        /// Header lines of one request. More get 431. Over HTTP/2 all cookies count as one line.
+        /// The maximum number of header lines in one request. A request with more gets 431. Over
+        /// HTTP/2 all cookies count as one line.
         "max_headers" => max_headers: usize {
             default 64;
             from 1 to 1_000;
         },
-        /// Size of the request line and all headers together. A larger one gets 431.
+        /// The maximum size of the request line and all headers together. A larger one gets 431.
         "max_header_size" => max_header_size: Size {
             default "32KiB";
             from "1KiB" to "1MiB";
         },
-        /// Requests at a time on one HTTP/2 connection.
+        /// The maximum number of concurrent requests on one HTTP/2 connection.
         "max_streams" => max_streams: usize {
             default 100;
             from 1 to 10_000;
         },
-        /// Requests that a client may cancel on one HTTP/2 connection within a minute. Then the
-        /// connection is closed.
+        /// How many requests a client may cancel on one HTTP/2 connection within a minute. Above
+        /// that, the connection is closed.
         "max_resets" => max_resets: usize {
             default 500;
             from 1 to 1_000_000;
         },
-        /// Write one line for each request to standard output, for people (`text`) or programs (`json`).
+        /// Write one line for each request to standard output, as `text` or as `json`.
         "access_log" => access_log: AccessLogFormat {
             default "off";
             see "[Logs and traces](../operations/deployment.md#logs-and-traces)";
@@ -154,16 +160,17 @@ table! {
         "certificate" => certificate: String { example "tls/gateway.pem"; },
         /// PEM file with the private key of the certificate.
         "key" => key: String { example "tls/gateway.key"; },
-        /// A directory with one subdirectory for each certificate. That has `fullchain.pem` and
-        /// `privkey.pem`, or `tls.crt` and `tls.key`. A client gets the certificate for the name that it
-        /// asks for, or else `certificate`. A new subdirectory needs no restart.
+        /// A directory with one subdirectory for each certificate. Each subdirectory contains
+        /// `fullchain.pem` and `privkey.pem`, or `tls.crt` and `tls.key`. A client gets the
+        /// certificate for the name that it asks for, or else `certificate`. A new subdirectory
+        /// needs no restart.
         "directory" => directory: String {
             see "[Certificates](../operations/certificates.md)";
             example "/etc/oncegate/tls";
         },
         /// PEM file with the authorities that sign client certificates.
         "client_ca" => client_ca: String { example "tls/clients.pem"; },
-        /// Whether clients show a certificate. An invalid one is refused in either case.
+        /// Whether clients present a certificate. An invalid one is refused in either case.
         "client_certificate" => client_certificate: ClientCertificate { default "none"; },
     }
 }
@@ -171,12 +178,12 @@ table! {
 table! {
     /// `[overload]`
     OverloadDocument {
-        /// Guarded operations that run at a time.
+        /// The maximum number of guarded operations that run concurrently.
         "max_running" => max_running: usize {
             default 1024;
             from 1 to 1_000_000;
         },
-        /// Requests that wait for a running operation to end. More are refused at once (503
+        /// How many requests may wait for a running operation to end. More are refused at once (503
         /// `overloaded`).
         "max_waiting" => max_waiting: usize {
             default 1024;
@@ -187,42 +194,45 @@ table! {
             default "1s";
             from "0s" to "1m";
         },
-        /// Memory for the bodies, answers and streams of all guarded requests together. A quarter of it
-        /// is the default of `body_memory`, and the rest that of `answer_memory`. An upstream's answer
-        /// is read only when it fits.
+        /// Memory for the bodies, responses and streams of all guarded requests together. A quarter
+        /// of it is the default of `body_memory`, and the rest is the default of `answer_memory`.
+        /// An upstream's response is read only when it fits.
         "memory" => memory: Size {
-            absent "with a memory limit or `fit_memory`, what fits, up to 1GiB; otherwise answers are read without a bound";
+            absent "with a memory limit or `fit_memory`, what fits, up to 1GiB; otherwise \
+                    responses are read without a bound";
             from "8MiB" to "1024GiB";
-            see "[Processors and memory](../operations/resources.md#processors-and-memory)";
+            see "[CPUs and memory](../operations/resources.md#processors-and-memory)";
             example "512MiB";
         },
-        /// Memory for the bodies of all guarded requests together. More are refused (503 `overloaded`).
+        /// Memory for the bodies of all guarded requests together. Requests that do not fit are
+        /// refused (503 `overloaded`).
         "body_memory" => body_memory: Size {
             default "256MiB";
             from "1MiB" to "1024GiB";
         },
-        /// Memory for answers of guarded requests that their clients have not received yet. While it is
-        /// full, guarded requests are refused (503 `overloaded`). A replay that does not fit is refused,
-        /// too, and may be asked for again.
+        /// Memory for responses of guarded requests that their clients have not received yet. While
+        /// it is full, guarded requests are refused (503 `overloaded`). A replay that does not fit
+        /// is refused, too, and the client may retry.
         "answer_memory" => answer_memory: Size {
             default "256MiB";
             from "1MiB" to "1024GiB";
         },
         /// The memory that the whole gateway may use. It lowers the defaults of `memory`,
-        /// `max_running`, `listener.max_connections` and `plugin_limits.instances`,
-        /// so that they fit. Written values stay.
+        /// `max_running`, `listener.max_connections` and `plugin_limits.instances`, so that they
+        /// fit. Values that you set explicitly are not changed.
         "memory_limit" => memory_limit: Size {
             absent "with `fit_memory`, the limit of the control group";
             from "64MiB" to "65536GiB";
-            see "[Processors and memory](../operations/resources.md#processors-and-memory)";
+            see "[CPUs and memory](../operations/resources.md#processors-and-memory)";
             example "2GiB";
         },
         /// Takes `memory_limit` from the control group, if that has a limit, and gives `memory` a default.
         "fit_memory" => fit_memory: bool { default false; },
-        /// New keys that one scope may use in a second, counted by each gateway. More are refused (429
-        /// `too-many-keys`). 0 is no limit.
+        /// How many new keys one scope may use in a second, counted by each gateway. More are
+        /// refused (429 `too-many-keys`). 0 is no limit.
         "new_keys_per_second" => new_keys_per_second: usize { default 0; },
-        /// Keys on record that one gateway has taken for one scope. 0 is no limit.
+        /// The maximum number of stored keys that one gateway may have reserved for one scope. 0 is
+        /// no limit.
         "live_keys" => live_keys: usize { default 0; },
     }
 }
@@ -246,9 +256,9 @@ table! {
             see "[The fleet](../operations/fleet.md)";
             example "gateway-1";
         },
-        /// A file for the audit log, relative to the working directory. It gets one JSON line for each
-        /// change by the admin API and for each key that a probe resolves. The line is on disk before
-        /// the change counts.
+        /// A file for the audit log, relative to the working directory. It gets one JSON line for
+        /// each change by the admin API and for each key that a probe resolves. The line is on disk
+        /// before the change takes effect.
         "audit_log" => audit_log: String { example "audit.jsonl"; },
         /// Whether `oncegate_step_duration_seconds` has the label `operation`. It adds 100 lines to
         /// `/metrics` for each operation.
@@ -274,7 +284,7 @@ table! {
             default "1s";
             from "10ms" to "30s";
         },
-        /// Whether answers above 1 KiB are stored compressed, sealed or not.
+        /// Whether responses above 1 KiB are stored compressed, sealed or not.
         "compress" => compress: bool {
             default false;
             see "[How much space](../operations/resources.md#how-much-space)";
@@ -304,9 +314,10 @@ table! {
             absent "the machine's certificates";
             example "redis-ca.pem";
         },
-        /// Start although the Redis may evict records that are still needed.
+        /// Start even if Redis may evict records that are still needed.
         "allow_eviction" => allow_eviction: bool { default false; },
-        /// Start although the Redis writes nothing to its disk, or PostgreSQL confirms a commit before it is there.
+        /// Start even if Redis writes nothing to its disk, or PostgreSQL confirms a commit before
+        /// it is on disk.
         "allow_volatile" => allow_volatile: bool { default false; },
         /// Declares that this managed service keeps every acknowledged write: a Redis without an append-only file,
         /// or a PostgreSQL without `fsync` or a synchronous standby. The gateway cannot check that.
@@ -314,8 +325,8 @@ table! {
             default false;
             see "[Managed services](../operations/redis.md#managed-services)";
         },
-        /// How many replicas must confirm a write before the upstream is called, before an answer counts
-        /// as stored, and before an operator's command succeeds. For Redis only.
+        /// How many replicas must confirm a write before the upstream is called, before a response
+        /// counts as stored, and before an operator's command succeeds. For Redis only.
         "wait_replicas" => wait_replicas: usize {
             default 0;
             from 0 to 16;
@@ -349,8 +360,8 @@ table! {
 table! {
     /// `[sealing]`
     SealingDocument {
-        /// The name of the key in `[sealing_keys]` that encrypts answers and fingerprints in the store.
-        /// Without it nothing is encrypted.
+        /// The name of the key in `[sealing_keys]` that encrypts responses and fingerprints in the
+        /// store. Without it nothing is encrypted.
         "current" => current: String {
             see "[Sealed records](../operations/sealing.md)";
             example "key-2027";
@@ -361,11 +372,11 @@ table! {
             default false;
             see "[Sealed records](../operations/sealing.md)";
         },
-        /// Whether records that are not encrypted count. `false` makes them unknown, so that nobody
-        /// can plant a record without a key.
+        /// Whether records that are not encrypted are accepted. With `false` they are treated as
+        /// unknown outcomes, so that nobody can plant a record without a sealing key.
         "accept_unsealed" => accept_unsealed: bool { default true; },
-        /// Compress answers that are larger than this before they are encrypted. Without `current` it has no
-        /// effect: see `store.compress`.
+        /// Compress responses that are larger than this before they are encrypted. Without
+        /// `current` it has no effect: see `store.compress`.
         "compress_above" => compress_above: Size { example "4KiB"; },
     }
 }
@@ -376,45 +387,47 @@ pub(crate) type SealingKeysDocument = Named<Secret<String>>;
 table! {
     /// `[plugin_limits]`
     PluginLimitsDocument {
-        /// Memory of one plugin call, including its garbage-collected heap.
+        /// The memory limit of one plugin call, including its garbage-collected heap.
         "memory" => memory: Size {
             default "64MiB";
             from "1MiB" to "1GiB";
         },
-        /// Time of one plugin call. Time in which the machine was too busy to run it counts for little.
+        /// The time limit of one plugin call. Time during which the machine was too busy to run the
+        /// plugin is mostly not counted.
         "wall_time" => wall_time: Duration {
             default "100ms";
             from "1ms" to "10s";
         },
-        /// Time to compile one component when it is loaded.
+        /// The time limit for compiling one component when it is loaded.
         "compile_time" => compile_time: Duration {
             default "60s";
             from "100ms" to "10m";
         },
-        /// Size of one component file.
+        /// The maximum size of one component file.
         "component_size" => component_size: Size {
             default "32MiB";
             from "64KiB" to "256MiB";
         },
-        /// Stack of one plugin call.
+        /// The stack size of one plugin call.
         "stack" => stack: Size {
             default "512KiB";
             from "64KiB" to "8MiB";
         },
-        /// Elements of all tables of a plugin together.
+        /// The maximum number of elements in all tables of a plugin together.
         "table_elements" => table_elements: usize {
             default 20_000;
             from 100 to 1_000_000;
         },
-        /// Instances of all plugins together that exist at the same time. More calls wait, for `wall_time`
-        /// at most. Each instance reserves about 12 GiB of address space, which is not memory.
+        /// How many instances of all plugins together may exist at the same time. More calls wait,
+        /// for `wall_time` at most. Each instance reserves about 12 GiB of address space, which is
+        /// not memory.
         "instances" => instances: usize {
             default 32;
             from 2 to 1_024;
         },
-        /// Ask a fresh instance for one in so many decisions of a plugin a second time. If the two
-        /// differ, the request fails with reason `non-deterministic`, which is logged and counted. 0 is
-        /// never.
+        /// Repeat one in this many calls of a plugin in a fresh instance. If the two decisions
+        /// differ, the request fails with reason `non-deterministic`, which is logged and counted.
+        /// 0 is never.
         "recheck_one_in" => recheck_one_in: usize { default 1_000; },
     }
 }
@@ -426,9 +439,9 @@ table! {
         /// a secret. Only the gateway's user should be able to write there. You may empty it at any
         /// time; files of replaced components and configurations stay until then.
         "directory" => directory: String { example "/var/cache/oncegate"; },
-        /// What authenticates the files in `directory`: one that was not written under this secret
-        /// is logged, not used and replaced. At least 16 bytes. Keep it out of files:
-        /// `ONCEGATE_PLUGIN_CACHE__SECRET`.
+        /// The secret that authenticates the files in `directory`. A file that was not written
+        /// under this secret is reported in the log, ignored and replaced. At least 16 bytes. Keep
+        /// it out of files: `ONCEGATE_PLUGIN_CACHE__SECRET`.
         "secret" => secret: LongSecret { absent "`secrets.fingerprint`"; },
     }
 }
@@ -442,7 +455,8 @@ table! {
             from "100ms" to "1h";
             see "[Plugins from a registry](../guide/registries.md)";
         },
-        /// PEM file with certificates to trust besides the machine's, relative to the file that names it.
+        /// PEM file with certificates to trust in addition to the system's, relative to the file
+        /// that names it.
         "ca_file" => ca_file: String { example "registry-ca.pem"; },
         /// Servers that are reached without TLS. Digests are still verified, but credentials travel
         /// unencrypted.
@@ -489,11 +503,11 @@ impl Read for Server {
 table! {
     /// `[problems]`
     ProblemsDocument {
-        /// The URL of your own pages about the gateway's errors: a problem's `type` is this text and its
-        /// code. Without it a `type` is a URN.
+        /// The URL of your own pages about the gateway's errors: a problem's `type` is this URL
+        /// followed by the error code. Without it a `type` is a URN.
         "base_url" => base_url: BaseUrl { example "https://api.example.com/problems/"; },
-        /// How the gateway's own errors are written: as problem details, with a member `error` as
-        /// many SDKs expect it, or by a template of your own. It also counts where no route
+        /// How the gateway's own errors are written: as problem details, with a field `error` as
+        /// many SDKs expect it, or by a template of your own. It also applies when no route
         /// matches.
         "form" => form: ProblemForm {
             default "problem";
@@ -506,14 +520,15 @@ table! {
 table! {
     /// `[recording]`
     RecordingDocument {
-        /// What `oncegate record` may write down: nothing, the heads of requests and answers, or also their
-        /// bodies. A reload is enough to change it.
+        /// What `oncegate record` may record: nothing, the heads of requests and responses, or also
+        /// their bodies. A hot reload is enough to change it.
         "allow" => allow: Recordable {
             default "off";
             see "[Recording requests](plugin-tools.md#recording-requests)";
         },
-        /// What is replaced by stand-ins, besides credentials, cookies and keys: headers, parameters, form
-        /// fields and JSON members by their name, or one place in JSON bodies by its pointer.
+        /// What is replaced by placeholders, besides credentials, cookies and keys: headers,
+        /// parameters, form fields and JSON fields by their name, or one place in JSON bodies by
+        /// its pointer.
         "confidential" => confidential: List<Confidential> {
             default [];
             example ["X-Customer", "email", "/card/number"];

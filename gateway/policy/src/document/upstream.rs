@@ -12,13 +12,14 @@ use crate::values::host::{Authority, Host};
 table! {
     /// `[upstream.NAME]`
     UpstreamDocument {
-        /// Servers that can stand in for each other: `http://host:port` or `https://host:port`, without
-        /// path and credentials.
+        /// Interchangeable servers: `http://host:port` or `https://host:port`, without path and
+        /// credentials.
         "endpoints" => endpoints: List<At<Endpoint>> {
             required "";
             example ["http://10.0.0.5:9001"];
         },
-        /// Which endpoint gets a request: the next in turn, or the one with the fewest running requests.
+        /// Which endpoint gets a request: the next in turn (round robin), or the one with the
+        /// fewest running requests.
         "balance" => balance: Balance { default "round-robin"; },
         /// HTTP/1.1 or HTTP/2. Nothing is negotiated: an upstream that speaks the other one is an error.
         /// Without TLS, HTTP/2 is spoken by prior knowledge.
@@ -29,8 +30,9 @@ table! {
             default false;
             see "[Refused streams](proofs.md#refused-streams)";
         },
-        /// How long an answer may take. On a guarded route this counts until the answer is whole. On
-        /// others it counts until the answer begins, from when the upload last moved.
+        /// How long a response may take. On a guarded route, the time runs until the response is
+        /// complete. On other routes, it runs from the last progress of the upload until the
+        /// response begins.
         "timeout" => timeout: Duration {
             default "30s";
             from "10ms" to "1h";
@@ -41,22 +43,22 @@ table! {
             default "2s";
             from "10ms" to "1m";
         },
-        /// How long nothing may move in either direction, once the answer of an unguarded route has begun,
-        /// or in a WebSocket.
+        /// How long the connection may be idle in both directions, once the response of an
+        /// unguarded route has begun, or in a WebSocket.
         "idle_timeout" => idle_timeout: Duration {
             default "5m";
             from "100ms" to "1d";
         },
-        /// How long a connection without requests is kept for the next one. `0s` keeps none. Set it below
-        /// the server's own idle timeout. If the server announces a shorter time (`Keep-Alive:
-        /// timeout=…`), that counts, less a second.
+        /// How long an idle keep-alive connection stays open for the next request. `0s` keeps none.
+        /// Set it below the server's own idle timeout. If the server announces a shorter time
+        /// (`Keep-Alive: timeout=…`), the gateway uses that time minus one second.
         "keepalive_timeout" => keepalive_timeout: Duration {
             default "4s";
             from "0s" to "1h";
             see "[Upstreams](routing.md#upstreams)";
         },
-        /// The `Host` that the upstream gets, with a port if it needs one. It counts for requests, probes,
-        /// health checks and authentication.
+        /// The `Host` that the upstream gets, with a port if it needs one. It applies to requests,
+        /// probes, health checks and authentication.
         "host" => host: Authority {
             absent "the client's; the endpoint's with `forwarded_headers = false`";
             example "api.example.com";
@@ -73,12 +75,14 @@ table! {
             default 3;
             from 1 to 10;
         },
-        /// Requests at a time at one endpoint. Over HTTP/1.1 that is the number of its connections.
+        /// The maximum number of concurrent requests at one endpoint. Over HTTP/1.1 that is the
+        /// number of its connections.
         "max_requests" => max_requests: usize {
             default 1_024;
             from 1 to 100_000;
         },
-        /// Private addresses that the names in `endpoints` may have. Other names must have a public one.
+        /// Private addresses to which the host names in `endpoints` may resolve. Otherwise a name
+        /// must resolve to a public address.
         "allow_addresses" => allow_addresses: List<IpNet> {
             default [];
             see "[Upstreams](routing.md#upstreams)";
@@ -94,19 +98,20 @@ table! {
             absent "the endpoint's host";
             example "payments.internal";
         },
-        /// How many failures in a row take an endpoint out of use. 0 is never. A failure is no connection
-        /// or no answer. An answer is not a failure, whatever its status.
+        /// How many failures in a row take an endpoint out of use. 0 is never. A failure means that
+        /// the connection failed or that no response arrived. A response is not a failure, whatever
+        /// its status.
         "eject_after" => eject_after: usize {
             default 5;
             from 0 to 1_000;
         },
-        /// How long an endpoint is out of use after `eject_after` failures. If all are, all are
-        /// tried.
+        /// How long an endpoint is out of use after `eject_after` failures. If all endpoints are
+        /// out of use, the gateway tries all of them.
         "eject_for" => eject_for: Duration {
             default "10s";
             from "100ms" to "1h";
         },
-        /// A question that each endpoint is asked regularly.
+        /// A health check that is sent to each endpoint regularly.
         "health" => health: HealthDocument { example { "path": "/healthz" }; },
     }
 }
@@ -114,8 +119,8 @@ table! {
 table! {
     /// `health = { … }` of an upstream
     HealthDocument {
-        /// The path to GET, on a connection of its own. 2xx and 3xx say that the endpoint is healthy. Two
-        /// equal results in a row count.
+        /// The path to GET, on a connection of its own. 2xx and 3xx say that the endpoint is
+        /// healthy. The state changes after two equal results in a row.
         "path" => path: HealthPath {
             required "";
             example "/healthz";
@@ -125,7 +130,7 @@ table! {
             default "5s";
             from "100ms" to "1h";
         },
-        /// How long connection and answer may take together.
+        /// How long the connection and the response may take together.
         "timeout" => timeout: Duration {
             default "1s";
             from "10ms" to "1m";

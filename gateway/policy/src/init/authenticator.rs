@@ -109,13 +109,13 @@ pub(super) fn text(
         }
     };
     let tenant = match tenant.is_empty() {
-        true => {
-            "# If a user can act for several organizations, name the field that says for which:\n\
+        true => "# If a user can act for several organizations, set the field that identifies the \
+                 current one:\n\
                  # tenant = [\"/organization/id\"]\n"
-                .to_owned()
-        }
+            .to_owned(),
         false => format!(
-            "# A user has separate keys in each organization or tenant that one of these names.\n\
+            "# A user has separate keys in each organization or tenant that one of these fields \
+             identifies.\n\
              tenant = {}\n",
             Array::from_iter(tenant)
         ),

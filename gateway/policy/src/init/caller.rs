@@ -26,7 +26,7 @@ pub(super) fn put(caller: &Caller, route: &mut Table) {
         fields.into_iter().filter_map(|(key, name)| Some((key, name?))).collect();
     match scope.is_empty() {
         true => {
-            set_with_comment(route, "scope", "shared", "all callers share their keys and answers")
+            set_with_comment(route, "scope", "shared", "all callers share their keys and responses")
         }
         false => set(route, "scope", scope),
     }

@@ -250,7 +250,8 @@ fn watch_operations(
         return;
     };
     model.decor_mut().set_prefix(
-        "\n# These routes only watch. When `oncegate shadow report` approves one, remove its line `mode`.\n",
+        "\n# These routes only observe (shadow mode). When `oncegate shadow report` approves one, \
+         remove its `mode` line.\n",
     );
     set(&mut model, "mode", "shadow");
     let mut routes = ArrayOfTables::new();

@@ -91,19 +91,27 @@ pub fn first_policy(
     text += &routes;
     let mut store = match &setup.store {
         Some(url) => format!(
-            "\n# The records of what has run. With another store, retries of earlier requests run again.\n\
-             [store]\nurl = {}\n",
+            "\n# The store records which requests have run. With another store, retries of earlier \
+             requests run again.\n\
+             [store]\n\
+             url = {}\n",
             quoted(url)
         ),
-        None => "\n# The records of what has run are in ./data, in the folder from which the gateway is started.\n\
-                 # store.url names another store. With an empty one, retries of earlier requests run again.\n"
+        None => "\n# The records are stored in ./data, in the directory from which the gateway is \
+                 started.\n\
+                 # store.url names another store. With an empty one, retries of earlier requests \
+                 run again.\n"
             .to_owned(),
     };
     let mut sealing = match stores_cookies {
         true => format!(
-            "\n# Stored answers hold cookies, so they are encrypted. Before you share this file, move the key\n\
+            "\n# Stored responses hold cookies, so they are encrypted. Before you share this file, \
+             move the key\n\
              # to the environment variable ONCEGATE_SEALING_KEYS__FIRST.\n\
-             [sealing]\ncurrent = \"first\"\n\n[sealing_keys]\nfirst = {}\n",
+             [sealing]\n\
+             current = \"first\"\n\n\
+             [sealing_keys]\n\
+             first = {}\n",
             quoted(sealing_key)
         ),
         false => String::new(),

@@ -52,7 +52,7 @@ pub enum PathError {
     #[error("a path is percent-encoded once")]
     EncodedTwice,
     /// `//`.
-    #[error("a path has no empty segment, save a last one")]
+    #[error("a path has no empty segment, except at its end")]
     EmptySegment,
     /// `.` or `..`, encoded or not.
     #[error("a path has no `.` or `..` segment")]

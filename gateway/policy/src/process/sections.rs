@@ -301,7 +301,8 @@ impl Read for Secrets {
             field(
                 "fingerprint_former",
                 FormerFingerprintSecret::form(),
-                "The earlier value of `fingerprint`, `\"none\"` if there was none. As long as it is here, records that were made with it are found and match.",
+                "The earlier value of `fingerprint`, `\"none\"` if there was none. As long as it \
+                 is set, records that were made with it are found and match.",
                 Some("[Replacing the secret](../operations/changing.md#replacing-the-secret)"),
             ),
             field(

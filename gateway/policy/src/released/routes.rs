@@ -247,7 +247,7 @@ impl Routed for Route {
 
 /// The refusal of a value by a released function.
 pub(super) fn not_expressible(field: String, what: &str) -> Problem {
-    Problem { file: None, field, rule: format!("{what}, which this program cannot read") }
+    Problem { file: None, field, rule: format!("{what}, which this binary cannot read") }
 }
 
 fn map_values<A, B>(all: &BTreeMap<String, A>, convert: impl Fn(&A) -> B) -> BTreeMap<String, B> {

@@ -180,8 +180,8 @@ table! {
             required "";
             example "{\"errors\": [{\"message\": \"{title}. {detail}\", \"code\": {code}}]}";
         },
-        /// The `Content-Type` of the answer: a media type for JSON or XML. It decides the syntax of
-        /// the template.
+        /// The `Content-Type` of the response: a media type for JSON or XML. It decides the syntax
+        /// of the template.
         "media_type" => media_type: MediaType { default "application/json"; },
     }
 }

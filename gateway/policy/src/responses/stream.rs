@@ -62,11 +62,11 @@ choices! {
 table! {
     /// `stream = { … }` of a route
     StreamDocument {
-        /// Which successful answers flow to the client piece by piece: those of a streaming format, all,
+        /// Which successful responses are streamed to the client: those of a streaming format, all,
         /// or none.
         "answers" => answers: StreamedAnswers { default "by-type"; },
-        /// What becomes of the operation when the last reader of its stream has left. A cancelled
-        /// operation is unknown.
+        /// What happens to the operation when the last reader of its stream has left. A cancelled
+        /// operation has an unknown outcome.
         "on_disconnect" => on_disconnect: OnDisconnect { default "continue"; },
         /// How long a stream continues without a reader. Then it is cancelled.
         "continue_for" => continue_for: Duration {
@@ -83,8 +83,8 @@ table! {
             default "24h";
             from "100ms" to "7d";
         },
-        /// A gRPC or Connect call with a key in which the client streams: one request if it ends within
-        /// the limits of a body, or always refused.
+        /// How to treat a client-streaming gRPC or Connect call that has a key: as one request if
+        /// it ends within the limits for a body, or always refuse it.
         "client_streams" => client_streams: ClientStreams {
             default "buffer";
             see "[gRPC](../guide/grpc.md#client-streams)";

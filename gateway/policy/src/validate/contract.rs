@@ -111,7 +111,8 @@ fn check_statuses(contract: &Contract, route: &RouteDocument, report: &Report) {
             && status != field.value
         {
             let rule = format!(
-                "contradicts the contract, which answers `{code}` with {status}: leave it out, or set `contract.refusals.{code}.status`"
+                "contradicts the contract, which returns {status} for `{code}`: leave it out, or \
+                 set `contract.refusals.{code}.status`"
             );
             report.problem(place, rule);
         }

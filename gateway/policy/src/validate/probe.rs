@@ -91,7 +91,7 @@ fn rules_of(
 ) -> Option<ProbeRules> {
     let method = document.method.value.0.clone();
     if let Some(place) = document.method.place().filter(|_| !matches!(&*method, "GET" | "HEAD")) {
-        let rule = format!("must be GET or HEAD, not {method}: a question changes nothing");
+        let rule = format!("must be GET or HEAD, not {method}: a probe must not change anything");
         report.problem(place, rule);
     }
     let path = document.path.required(report, place, "path", "");
@@ -99,7 +99,8 @@ fn rules_of(
         check_placeholders(place, path, headers, guard, report);
     }
     if document.completed.is_absent() && document.never_happened.is_absent() {
-        let rule = "is required, unless there is `never_happened`: without a rule every answer leaves the key unknown";
+        let rule = "is required, unless there is `never_happened`: without a rule every response \
+                    leaves the key unknown";
         report.problem(&place.member("completed", place.origin.clone()), rule);
     }
     let completed = rules(document.completed, &method, report);
@@ -109,7 +110,7 @@ fn rules_of(
         && method == "HEAD"
         && document.answer.value == ProbeAnswer::Probe
     {
-        report.problem(place, "must not be \"probe\" with HEAD: its answer has no body");
+        report.problem(place, "must not be \"probe\" with HEAD: its response has no body");
     }
     Some(ProbeRules {
         method,
@@ -193,7 +194,8 @@ fn check_placeholders(
         ),
         ScopeSource::Header(_) | ScopeSource::Cookie { .. } | ScopeSource::Principal { .. } if !by_scope => report.warn(
             place,
-            "does not contain {scope}: two callers may use the same key, and the upstream could answer for the other one",
+            "does not contain {scope}: two callers may use the same key, and the upstream could \
+             report on the other one",
         ),
         ScopeSource::Header(_) | ScopeSource::Cookie { .. } | ScopeSource::Principal { .. } | ScopeSource::Shared => {}
     }
@@ -206,7 +208,9 @@ fn after(field: &Field<Duration>, upstream_timeout: Option<Duration>, report: &R
         report.warn(
             place,
             format!(
-                "is {}, shorter than the upstream's timeout ({}): \"never happened\" may be said while the upstream still works, and a retry then runs the operation twice",
+                "is {}, shorter than the upstream's timeout ({}): \"never happened\" may be \
+                 reported while the upstream is still working, and a retry then runs the operation \
+                 twice",
                 format_duration(*after),
                 format_duration(timeout_of_upstream)
             ),
@@ -235,7 +239,8 @@ fn rule(document: At<ProbeRuleDocument>, method: &str, report: &Report) -> Optio
     let body = match (pointer, equals) {
         (Some(pointer), Some(equals)) => {
             if method == "HEAD" {
-                report.problem(&pointer.place, "is not possible with HEAD: its answer has no body");
+                report
+                    .problem(&pointer.place, "is not possible with HEAD: its response has no body");
             }
             Some(ProbeValue { pointer: pointer.value, equals: equals.value.0 })
         }
@@ -259,7 +264,10 @@ fn rule(document: At<ProbeRuleDocument>, method: &str, report: &Report) -> Optio
         if let Some(status) = failed.find(|status| entry.value.covers(*status)) {
             report.problem(
                 &entry.place,
-                format!("must not include {status}, which says that the question failed and nothing about the key"),
+                format!(
+                    "must not include {status}, which means that the probe failed, and says \
+                     nothing about the key"
+                ),
             );
         }
     }
@@ -277,7 +285,7 @@ fn check_disjoint(completed: &[At<ProbeRule>], never: &[At<ProbeRule>], report: 
             report.problem(
                 &rule.place,
                 format!(
-                    "matches the same answers as {}: an answer can have one meaning only",
+                    "matches the same responses as {}: a response can have one meaning only",
                     done.place
                 ),
             );

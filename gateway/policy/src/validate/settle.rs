@@ -64,13 +64,15 @@ fn check_release(
     if (200..300).any(|status| entry.value.covers(status)) {
         report.problem(
             &entry.place,
-            "must not be a success: the operation was executed, and a retry would run it again; to keep no answer set `keep = false`",
+            "must not be a success: the operation was executed, and a retry would run it again; to \
+             keep no response set `keep = false`",
         );
     }
     if (300..400).any(|status| entry.value.covers(status) && !may_release(status)) {
         report.problem(
             &entry.place,
-            "must not be a redirect: a request that succeeded may answer so (POST, then 303), and a retry would run it again; to keep no answer set `keep = false`",
+            "must not be a redirect: a request that succeeded may return one (POST, then 303), and \
+             a retry would run it again; to keep no response set `keep = false`",
         );
     }
     // No warning with `on_unknown = "retry"`: that route accepts a second execution anyway.
@@ -78,7 +80,8 @@ fn check_release(
     if is_doubtful && on_unknown == OnUnknown::Hold {
         report.warn(
             &entry.place,
-            "upstreams also answer with this status when they fail after the work was done. A retry then runs the operation again",
+            "upstreams also respond with this status when they fail after the work was done. A \
+             retry then runs the operation again",
         );
     }
 }

@@ -53,7 +53,9 @@ fn scheme(
         "slack" => SignatureScheme::Slack,
         "square" => return square(url, place, report),
         "paypal" => {
-            let rule = "is not possible with the style `paypal`: PayPal signs with a certificate, not with a shared secret. Leave `verify` out, and let the receiver answer 401 to a wrong signature";
+            let rule = "is not possible with the style `paypal`: PayPal signs with a certificate, \
+                        not with a shared secret. Leave `verify` out, and let the receiver return \
+                        401 for a wrong signature";
             report.problem(place, rule);
             return None;
         }

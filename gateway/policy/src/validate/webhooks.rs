@@ -42,20 +42,24 @@ pub(super) fn advice<'a>(
     if !explicit.settle && guard.settle.meaning(404) == Meaning::Store {
         advice.push((
             "settle",
-            "is not set: when the receiver answers 3xx or 4xx once, later deliveries of the event get the same answer. Set release = [\"4xx\", \"5xx\"] and unknown = [\"3xx\"]",
+            "is not set: when the receiver returns 3xx or 4xx once, later deliveries of the event \
+             get the same response. Set release = [\"4xx\", \"5xx\"] and unknown = [\"3xx\"]",
         ));
     }
     if !guard.refuse_for.is_zero() && guard.expired_status == 410 {
         advice.push((
             "after_retention",
-            "answers a late delivery with 410, on which senders of webhooks disable the endpoint; set `status = 409`",
+            "responds to a late delivery with 410, on which senders of webhooks disable the \
+             endpoint; set `status = 409`",
         ));
     }
     let is_long = guard.retention > MANUAL_RETENTION_MAX && guard.client_retries_for.is_none();
     if redelivery == Redelivery::Manual && is_long {
         advice.push((
             "retention",
-            "is too long for this sender, which repeats a delivery only when a person asks for it. Until the record has expired, that has no effect. Set \"1m\", or `client_retries_for` if a program asks for redeliveries",
+            "is too long for this sender, which repeats a delivery only when a person asks for it. \
+             Until the record has expired, that has no effect. Set \"1m\", or `client_retries_for` \
+             if a script asks for redeliveries",
         ));
     }
     advice

@@ -34,7 +34,8 @@ const DEFAULTS: &[Row] = &[
         field: "in_flight",
         value: r#"{ wait = "30s" }"#,
         applies: is_guarded,
-        effect: "a retry during the first attempt waits for its answer, and does not get 409 at once",
+        effect: "a retry during the first attempt waits for its response, and does not get 409 at \
+                 once",
     },
     Row {
         since: Edition::Second,
@@ -58,7 +59,8 @@ const DEFAULTS: &[Row] = &[
         field: "keep_unknown",
         value: r#""7x""#,
         applies: is_guarded,
-        effect: "a record with an unknown outcome is kept seven times as long as an answer, so that somebody can settle it before a retry runs again",
+        effect: "a record with an unknown outcome is kept seven times as long as a response, so \
+                 that somebody can resolve it before a retry runs again",
     },
     Row {
         since: Edition::Second,
@@ -90,7 +92,8 @@ const DEFAULTS: &[Row] = &[
         field: "fit_memory",
         value: "true",
         applies: |_| true,
-        effect: "bodies, answers and streams share one budget, `overload.memory`, which fits the container's limit",
+        effect: "bodies, responses and streams share one budget, `overload.memory`, which fits the \
+                 container's limit",
     },
     Row {
         since: Edition::Second,
@@ -98,7 +101,7 @@ const DEFAULTS: &[Row] = &[
         field: "compress",
         value: "true",
         applies: |_| true,
-        effect: "a large JSON answer takes about a third of its size in the store",
+        effect: "a large JSON response takes about a third of its size in the store",
     },
     Row {
         since: Edition::Second,
@@ -106,7 +109,8 @@ const DEFAULTS: &[Row] = &[
         field: "wait_for_fleet",
         value: "true",
         applies: |sealing| sealing.contains_key("current"),
-        effect: "a sealing key is used only when all running gateways have it, so none of them answers *unknown* for lack of it",
+        effect: "a sealing key is used only when all running gateways have it, so none of them \
+                 reports an unknown outcome because it lacks the key",
     },
 ];
 
