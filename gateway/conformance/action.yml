@@ -1,5 +1,5 @@
 name: Idempotency conformance
-description: Tries an HTTP API from outside, and says what a retry with an Idempotency-Key is worth there
+description: Tests an HTTP API from outside, and reports whether a retry with an Idempotency-Key is safe there
 inputs:
   description:
     description: The file that describes the server, as TOML, YAML or JSON

@@ -34,7 +34,8 @@ Examples:
   oncegate-conformance receipts --description payments.toml
       Before a route gets `receipts = true`: does the API keep its receipts?";
 
-/// Tries an HTTP API from outside, and says what a retry with an Idempotency-Key is worth there.
+/// Tests an HTTP API from outside, and reports whether a retry with an Idempotency-Key is safe
+/// there.
 #[derive(Parser)]
 #[command(version, after_help = EXAMPLES, args_conflicts_with_subcommands = true)]
 pub struct Arguments {
@@ -46,11 +47,12 @@ pub struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Start a small payments service that takes keys.
+    /// Start a small payments service that supports idempotency keys.
     Example(ExampleArguments),
     /// Print a Markdown table of several reports.
     Compare {
-        /// Files `report.json`. The directory of each is the name of the server.
+        /// The `report.json` files. The name of each file's directory is used as the name of the
+        /// server.
         #[arg(required = true)]
         reports: Vec<PathBuf>,
     },
@@ -63,41 +65,43 @@ struct ExampleArguments {
     /// Where to listen.
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:8090")]
     listen: String,
-    /// Do not pass this case.
+    /// Fail this case on purpose.
     #[arg(long, value_name = "CASE")]
     mistake: Option<String>,
-    /// Look at no keys: something in front of it protects it.
+    /// Ignore idempotency keys, for use behind a gateway that protects the service.
     #[arg(long, conflicts_with = "mistake")]
     unprotected: bool,
-    /// Write a description of it to this file.
+    /// Write a description of the service to this file.
     #[arg(long, value_name = "FILE", default_value = "payments.toml")]
     description: PathBuf,
 }
 
 #[derive(Args)]
 struct Tested {
-    /// The URL of the server. Its path is the one that creates something, unless a description says otherwise.
+    /// The URL of the server. Its path must be an endpoint that creates something, unless a
+    /// description specifies the endpoint.
     #[arg(long, value_name = "URL")]
     target: Option<String>,
-    /// How to try the server, as a TOML, YAML or JSON file.
+    /// A description of how to test the server, as a TOML, YAML or JSON file.
     #[arg(long, value_name = "FILE")]
     description: Option<PathBuf>,
     /// A header for every request, such as credentials.
     #[arg(long = "header", value_name = "NAME: VALUE")]
     headers: Vec<String>,
-    /// The body that creates something. {unique} is new for each operation, {variant} tells two requests apart.
+    /// The body of a request that creates something. {unique} is replaced by a new value for each
+    /// operation, and {variant} by a value that makes two requests differ.
     #[arg(long, value_name = "TEXT")]
     body: Option<String>,
-    /// A path or URL whose answer is the number or the list of what was created.
+    /// A path or URL that returns the number or the list of the created items.
     #[arg(long, value_name = "PATH")]
     count: Option<String>,
     /// The header that carries the key.
     #[arg(long, value_name = "NAME")]
     key_header: Option<String>,
-    /// Try only this case or group.
+    /// Run only this case or group.
     #[arg(long, value_name = "CASE")]
     only: Vec<String>,
-    /// Succeed if the server reaches this level. Without it, every case must pass that can be tried.
+    /// Succeed if the server reaches this level. Without it, every case that can run must pass.
     #[arg(long, conflicts_with = "only")]
     level: Option<Level>,
     /// Write the report as HTML, Markdown, JSON, JUnit XML and a badge into this directory.
@@ -106,7 +110,7 @@ struct Tested {
     /// List every request and send none.
     #[arg(long)]
     dry_run: bool,
-    /// How many requests may be sent.
+    /// The maximum number of requests to send.
     #[arg(long, value_name = "NUMBER", default_value_t = REQUESTS_MAX)]
     max_requests: usize,
     /// How long a case may wait, to see whether keys are kept.

@@ -11,7 +11,7 @@ use crate::http1::Server;
 impl Description {
     /// Checks every field and fills in the environment.
     pub fn complete(mut self) -> Result<Self> {
-        ensure!(!self.target.is_empty(), "target: say which server to try, with --target URL");
+        ensure!(!self.target.is_empty(), "target: say which server to test, with --target URL");
         let (_, path) = Server::parse(&self.target).map_err(|why| anyhow!("target: {why}"))?;
         if self.create.path.is_empty() {
             self.create.path = path;

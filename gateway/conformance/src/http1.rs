@@ -81,7 +81,7 @@ impl Server {
         };
         let authority = uri.authority().ok_or_else(|| wrong("the host is missing"))?;
         if authority.as_str().contains('@') {
-            return Err(wrong("credentials belong into a header"));
+            return Err(wrong("credentials belong in a header"));
         }
         let server = Self {
             tls,
@@ -254,7 +254,7 @@ pub(crate) fn read_head(reader: &mut impl BufRead) -> io::Result<Vec<u8>> {
         if limited.read_until(b'\n', &mut head)? == 0 {
             return Err(io::Error::new(
                 io::ErrorKind::UnexpectedEof,
-                if head.is_empty() { "closed without an answer" } else { "the head has no end" },
+                if head.is_empty() { "closed without a response" } else { "the head has no end" },
             ));
         }
     }
@@ -289,7 +289,7 @@ fn parse_head(head: &[u8]) -> io::Result<Answer> {
     let mut parsed = httparse::Response::new(&mut lines);
     let status = parsed.parse(head).map_err(|error| wrong(&error.to_string()))?;
     let (true, Some(status)) = (status.is_complete(), parsed.code) else {
-        return Err(wrong("no HTTP answer"));
+        return Err(wrong("no HTTP response"));
     };
     let line = |line: &httparse::Header<'_>| {
         (line.name.to_ascii_lowercase(), String::from_utf8_lossy(line.value).into_owned())

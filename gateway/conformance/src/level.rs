@@ -9,15 +9,15 @@ use serde::Serialize;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Level {
-    /// Nothing: a retry runs the operation again, or the opposite was not seen.
+    /// Nothing: a retry runs the operation again, or the tests could not show that it does not.
     None,
-    /// After an answer, the same request can be sent again, one at a time.
+    /// After a response, the same request can be sent again, one at a time.
     Repeat,
     /// A library may retry by itself: at any moment, also after a lost connection.
     Retry,
-    /// The answer to a retry is as good as the first one, and mistakes with keys do no harm.
+    /// The response to a retry is as good as the first one, and mistakes with keys do no harm.
     Trust,
-    /// A client that knows only the IETF draft understands every answer.
+    /// A client that knows only the IETF draft understands every response.
     Standard,
 }
 
@@ -41,18 +41,19 @@ impl Level {
         match self {
             Self::None => "Do not retry: it was not shown that the operation runs only once.",
             Self::Repeat => {
-                "After an answer, you can send the same request again with its key. It does not run twice."
+                "After a response, you can send the same request again with its key. It does not \
+                 run twice."
             }
             Self::Retry => {
                 "Your HTTP library can retry by itself, at any moment and after a lost connection. \
                  The operation runs once."
             }
             Self::Trust => {
-                "The answer to a retry is as good as the first answer. A key that is wrong, or used for \
-                 something else, is refused and does no harm."
+                "The response to a retry is as good as the first response. A key that is wrong, or \
+                 used for something else, is refused and does no harm."
             }
             Self::Standard => {
-                "A client that knows only the IETF draft understands every answer of this server."
+                "A client that knows only the IETF draft understands every response of this server."
             }
         }
     }

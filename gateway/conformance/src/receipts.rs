@@ -29,16 +29,16 @@ use crate::trial::{RealTime, RunContext, Stop};
 
 #[derive(Args)]
 pub(crate) struct ReceiptArguments {
-    /// How to try the API, as a TOML, YAML or JSON file.
+    /// A description of how to test the API, as a TOML, YAML or JSON file.
     #[arg(long, value_name = "FILE")]
     description: PathBuf,
-    /// The URL of the API itself, not of a gateway. It replaces the description's.
+    /// The URL of the API itself, not of a gateway. It replaces the URL in the description.
     #[arg(long, value_name = "URL")]
     target: Option<String>,
     /// The path of a probe that voids a fence, with {key} and {fence} in it.
     #[arg(long, value_name = "PATH")]
     probe: Option<String>,
-    /// Try only this case.
+    /// Run only this case.
     #[arg(long, value_name = "CASE")]
     only: Vec<String>,
     /// List every request and send none.

@@ -190,7 +190,8 @@ fn works(t: &Trial<'_>) -> Finding {
     let created = t.created(&attempt)?;
     if t.description().count.is_none() {
         t.create(&attempt.keyed(t.key(&uuid())))?;
-        let why = "two operations got the same answer, so that answers cannot be counted: describe [count]";
+        let why = "two operations got the same response, so that responses cannot be counted: \
+                   describe [count]";
         return expect(t.created(&attempt)? == 2, why);
     }
     expect(created == 1, format!("one request was sent, and [count] found {created} new things"))

@@ -208,7 +208,7 @@ impl<'a> Trial<'a> {
         match self.description().slow {
             None => self.doubt(NEEDS_SLOW),
             Some(_) if was_running => {}
-            Some(_) => self.doubt("an operation that takes a second: [slow] was answered sooner"),
+            Some(_) => self.doubt("an operation that takes a second: [slow] finished sooner"),
         }
     }
 
@@ -241,7 +241,7 @@ impl<'a> Trial<'a> {
         if answer.is_success() {
             return Ok(answer);
         }
-        Err(Stop::Failed(format!("the first request was answered with {}", answer.status)))
+        Err(Stop::Failed(format!("the first request got the status {}", answer.status)))
     }
 
     /// Sends it until the server no longer says "wait".
@@ -290,7 +290,7 @@ impl<'a> Trial<'a> {
         let request = attempt.request(self.description());
         let place = match cut {
             Cut::InRequest => "closed after half of the body",
-            Cut::BeforeAnswer => "closed before the answer",
+            Cut::BeforeAnswer => "closed before the response",
         };
         self.spend_one()?;
         self.note(format!("{} → {place}", self.line(&request, attempt)));
@@ -390,7 +390,7 @@ impl<'a> Trial<'a> {
         number_in(&answer, &count.at).ok_or_else(|| {
             let where_ = if count.at.is_empty() { "in it" } else { &count.at };
             Stop::Failed(format!(
-                "count: the answer to GET {} has the status {} and no number or list {where_}",
+                "count: the response to GET {} has the status {} and no number or list {where_}",
                 request.path, answer.status
             ))
         })

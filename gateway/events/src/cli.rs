@@ -40,7 +40,8 @@ Examples:
   oncegate-events dead-letters --config events.toml billing --return-all
       Delivers a consumer's dead letters, each with the key that it had.";
 
-/// Carries events from an outbox table, and from Kafka, to exactly one effect each.
+/// Delivers events from an outbox table and from Kafka, so that each event takes effect exactly
+/// once.
 #[derive(Parser)]
 #[command(name = "oncegate-events", version, arg_required_else_help = true, after_help = EXAMPLES)]
 pub(crate) struct Arguments {
@@ -52,14 +53,14 @@ pub(crate) struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Check the configuration, and the tables, topics and routes that it names; exit code 2 when something is
-    /// wrong.
+    /// Check the configuration, and the tables, topics and routes that it refers to; exit code 2
+    /// when something is wrong.
     Check(Check),
-    /// Carry events until SIGTERM.
+    /// Deliver events until SIGTERM.
     Run(Config),
     /// Print the tables as SQL: the outbox, and the events that a consumer has processed.
     Table,
-    /// List the parked rows of a relay, or make them due again.
+    /// List the parked rows of a relay, or queue them for another attempt.
     Parked(Parked),
     /// List the dead letters of a consumer, or deliver them.
     DeadLetters(DeadLetters),
@@ -87,10 +88,10 @@ struct Parked {
     config: Config,
     /// The relay.
     relay: String,
-    /// Make the row with this id due again; may be repeated.
+    /// Queue the row with this id for another attempt; may be repeated.
     #[arg(long, value_name = "ID")]
     r#return: Vec<String>,
-    /// Make all of them due again.
+    /// Queue all parked rows for another attempt.
     #[arg(long, conflicts_with = "return")]
     return_all: bool,
 }
@@ -101,10 +102,10 @@ struct DeadLetters {
     config: Config,
     /// The consumer.
     consumer: String,
-    /// Deliver the letter of this record; may be repeated.
+    /// Deliver the dead letter of this record; may be repeated.
     #[arg(long, value_name = "TOPIC:PARTITION:OFFSET")]
     r#return: Vec<String>,
-    /// Deliver all of them.
+    /// Deliver all dead letters.
     #[arg(long, conflicts_with = "return")]
     return_all: bool,
 }

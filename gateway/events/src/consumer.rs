@@ -106,7 +106,9 @@ async fn leave_group(reader: Reader, progress: &Mutex<Progress>) {
         let _ = left.send(());
     });
     if timeout(SHUTDOWN_GRACE, has_left).await.is_err() {
-        tracing::warn!("the broker does not answer: left without its confirmation");
+        tracing::warn!(
+            "the broker does not respond: the consumer left its group without a confirmation"
+        );
     }
 }
 

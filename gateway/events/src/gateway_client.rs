@@ -101,10 +101,10 @@ impl GatewayClient {
                 let certainty =
                     if error.is_connect() { Certainty::Unchanged } else { Certainty::InDoubt };
                 let error = anyhow::Error::from(error);
-                (unreachable(format!("no answer of the gateway: {error:#}")), certainty)
+                (unreachable(format!("no response from the gateway: {error:#}")), certainty)
             }
             Err(_) => {
-                (unreachable("no answer of the gateway in time".to_owned()), Certainty::InDoubt)
+                (unreachable("no response from the gateway in time".to_owned()), Certainty::InDoubt)
             }
         };
         match certainty {

@@ -105,14 +105,10 @@ impl Metrics {
     pub(crate) fn new() -> Arc<Self> {
         let mut metrics = Self::default();
         let mut registry = Registry::with_prefix("oncegate_events");
-        registry.register(
-            "attempts",
-            "Attempts, by what became of the event",
-            metrics.events.clone(),
-        );
+        registry.register("attempts", "Delivery attempts, by result", metrics.events.clone());
         registry.register(
             "returned",
-            "Rows that went back to PENDING because their relay was gone",
+            "Rows that went back to PENDING because their relay died",
             metrics.returned.clone(),
         );
         registry.register(
@@ -127,13 +123,13 @@ impl Metrics {
         );
         registry.register(
             "losses",
-            "Times that a consumer found that its topic has lost records",
+            "Times that a consumer detected that its topic lost records",
             metrics.losses.clone(),
         );
         registry.register("parked", "Rows that wait for an operator", metrics.parked.clone());
         registry.register(
             "in_flight",
-            "Events that this process works on",
+            "Events that this process is currently delivering",
             metrics.in_flight.clone(),
         );
         registry.register(

@@ -110,7 +110,7 @@ async fn wait_for_jobs(mut jobs: JoinSet<()>, stop: CancellationToken) -> anyhow
 
 fn begin_shutdown(stop: &CancellationToken) {
     if !stop.is_cancelled() {
-        tracing::info!("stopping: nothing new begins, and what is under way ends");
+        tracing::info!("stopping: no new work is started, and work in progress is finished");
         stop.cancel();
     }
 }

@@ -119,7 +119,8 @@ impl RelayLoop {
                 () = stop.cancelled(), if !is_stopping => {}
                 () = sleep_until(self.last_deadline + SETTLE_GRACE), if is_stopping => {
                     let (relay, rows) = (&self.relay.name, self.in_flight);
-                    tracing::warn!(relay, rows, "stopped before the database knew what became of rows");
+                    tracing::warn!(relay, rows, "stopped before the database recorded the outcome \
+                                                 of some rows");
                     return;
                 }
             }

@@ -97,9 +97,9 @@ pub(crate) fn verdict(
     let after = retry_after(headers);
     let describe = || {
         let parts = [Some(status.as_str()), text("idempotency-status"), code].into_iter().flatten();
-        format!("the gateway answered {}", parts.collect::<Vec<_>>().join(" "))
+        format!("the gateway responded with {}", parts.collect::<Vec<_>>().join(" "))
     };
-    let not_guarded = || format!("{}: no guarded route answers there", describe());
+    let not_guarded = || format!("{}: no guarded route handles that request", describe());
     let has_no_route = code == Some("no-route") || text("idempotency-status") == Some("no-route");
     if status == StatusCode::UNAUTHORIZED
         || code == Some("key-missing")

@@ -11,8 +11,9 @@ pub(super) const CASES: &[Case] = &[
         group: Group::Body,
         level: Level::Trust,
         harm: Harm::Lost,
-        says: "Another request with a used key is refused. It neither runs nor gets the first answer.",
-        source: "A failure: a changed request silently got the stored answer of the first",
+        says: "Another request with a used key is refused. It neither runs nor gets the first \
+               response.",
+        source: "A failure: a changed request silently got the stored response of the first",
         link: "https://github.com/josipmusa/idempotency4j/issues/12",
         run: refused,
     },
@@ -21,7 +22,7 @@ pub(super) const CASES: &[Case] = &[
         group: Group::Body,
         level: Level::Trust,
         harm: Harm::Blocked,
-        says: "After such a mistake, a retry of the first request still gets its answer.",
+        says: "After such a mistake, a retry of the first request still gets its response.",
         source: "A failure: the second request replaced what was stored for the first",
         link: "https://github.com/jcagarcia/grape-idempotency/issues/3",
         run: keeps_answer,
@@ -41,8 +42,8 @@ pub(super) const CASES: &[Case] = &[
         group: Group::Body,
         level: Level::Trust,
         harm: Harm::Lost,
-        says: "The same key for another operation never gets the answer of the first.",
-        source: "A failure: a cancellation got the answer to the order",
+        says: "The same key for another operation never gets the response of the first.",
+        source: "A failure: a cancellation got the response to the order",
         link: "https://github.com/KanishJebaMathewM/Truxify/issues/3539",
         run: other_path,
     },
@@ -67,9 +68,9 @@ fn keeps_answer(t: &Trial<'_>) -> Finding {
     let saw = format!("another request {}, then a retry {}", other.status, retry.status);
     if retry.is_success() && retry.body != first.body {
         if other.is_success() && retry.body == other.body {
-            return Err(Stop::Failed(format!("{saw} with the answer of the other request")));
+            return Err(Stop::Failed(format!("{saw} with the response of the other request")));
         }
-        t.doubt("a retry that has the body of the first answer: see replay-body");
+        t.doubt("a retry that has the body of the first response: see replay-body");
     }
     expect(retry.is_success(), saw)
 }
@@ -90,7 +91,7 @@ fn in_progress(t: &Trial<'_>) -> Finding {
 
 fn other_path(t: &Trial<'_>) -> Finding {
     if t.description().elsewhere.is_none() {
-        return Err(untried("another operation that takes keys: describe it as [elsewhere]"));
+        return Err(untried("another operation that supports keys: describe it as [elsewhere]"));
     }
     let attempt = t.attempt()?;
     let first = t.create(&attempt)?;
@@ -103,7 +104,7 @@ fn other_path(t: &Trial<'_>) -> Finding {
         }
     }
     let is_replay = other.is_success() && other.body == first.body;
-    let saw = if is_replay { "the first operation's answer" } else { "an answer of its own" };
+    let saw = if is_replay { "the first operation's response" } else { "a response of its own" };
     expect(
         !is_replay && other.status < 500,
         format!("the other operation: {}, {saw}", other.status),

@@ -62,11 +62,11 @@ impl Harm {
     /// In words, for reports.
     pub fn risk(self) -> &'static str {
         match self {
-            Self::Leak => "a client can get the answer of another",
+            Self::Leak => "a client can get the response of another",
             Self::Twice => "an operation can run twice",
             Self::Lost => "an operation can be lost",
             Self::Blocked => "a client can be left without its result",
-            Self::Answer => "a client can misread an answer",
+            Self::Answer => "a client can misread a response",
         }
     }
 }
@@ -115,7 +115,7 @@ impl Group {
             Self::Body => "The same key with another request",
             Self::Together => "Requests at the same time",
             Self::Cut => "Connections that are cut",
-            Self::Replay => "The answer to a retry",
+            Self::Replay => "The response to a retry",
             Self::Time => "Retries after a while",
             Self::Tenants => "Several clients",
         }

@@ -11,7 +11,8 @@ pub(super) const CASES: &[Case] = &[
         group: Group::Cut,
         level: Level::Retry,
         harm: Harm::Twice,
-        says: "A client that lost its connection before the answer retries: it gets an answer, and nothing runs twice.",
+        says: "A client that lost its connection before the response retries: it gets a response, \
+               and nothing runs twice.",
         source: "A failure: the record was not written when the client had gone, and the retry ran again",
         link: "https://github.com/caura-ai/caura/pull/1629",
         run: |t| after_cut(t, Cut::BeforeAnswer),

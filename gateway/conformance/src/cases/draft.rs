@@ -75,7 +75,7 @@ pub(super) const CASES: &[Case] = &[
         group: Group::Draft,
         level: Level::Standard,
         harm: Harm::Answer,
-        says: "A retry while the first request runs gets a 409, or waits for the answer.",
+        says: "A retry while the first request runs gets a 409, or waits for the response.",
         source: "Draft 2.7: while the original request is being processed, reply with 409",
         link: DRAFT,
         run: in_progress,

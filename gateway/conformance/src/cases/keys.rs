@@ -66,7 +66,8 @@ pub(super) const CASES: &[Case] = &[
         level: Level::Trust,
         harm: Harm::Lost,
         says: "Long keys that differ at their end are two keys, or are refused.",
-        source: "A failure: a column for 128 characters cut longer keys, or answered them with 500",
+        source: "A failure: a column for 128 characters cut longer keys, or responded to them with \
+                 500",
         link: "https://github.com/dimileeh/agent-workspace-fabric/pull/149",
         run: long,
     },
@@ -85,7 +86,7 @@ pub(super) const CASES: &[Case] = &[
         group: Group::Keys,
         level: Level::Trust,
         harm: Harm::Answer,
-        says: "A GET with a key is answered with what is there now.",
+        says: "A GET with a key returns the current state.",
         source: "Draft 1: the header is for methods that are not idempotent, such as POST",
         link: DRAFT,
         run: on_reads,

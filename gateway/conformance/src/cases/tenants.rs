@@ -13,7 +13,7 @@ pub(super) const CASES: &[Case] = &[
         level: Level::Trust,
         harm: Harm::Leak,
         says: "The same request with the same key from another client is that client's own operation.",
-        source: "A failure: a client got the stored answer of another one, with its data",
+        source: "A failure: a client got the stored response of another one, with its data",
         link: "https://github.com/paveg/hono-idempotency/issues/126",
         run: same_request,
     },
@@ -32,8 +32,9 @@ pub(super) const CASES: &[Case] = &[
         group: Group::Tenants,
         level: Level::Trust,
         harm: Harm::Leak,
-        says: "Who knows a key and has no credentials gets no stored answer.",
-        source: "Draft, security considerations: keys that others can guess must not give them stored answers",
+        says: "A client that knows a key and has no credentials gets no stored response.",
+        source: "Draft, security considerations: keys that others can guess must not give them \
+                 stored responses",
         link: DRAFT,
         run: no_credentials,
     },
@@ -61,7 +62,7 @@ fn gets_its_own(t: &Trial<'_>, other: &Attempt, first: &Answer) -> Finding {
         && answer.body == first.body
         && t.create(&other.keyed(t.key(&uuid())))?.body != first.body
     {
-        return Err(Stop::Failed(format!("{saw}; it got the answer of the first client")));
+        return Err(Stop::Failed(format!("{saw}; it got the response of the first client")));
     }
     expect(answer.is_success() && created == 1, saw)
 }

@@ -22,7 +22,8 @@ pub(super) const CASES: &[Case] = &[
         group: Group::Time,
         level: Level::Standard,
         harm: Harm::Blocked,
-        says: "After that time the key gets a clear answer: the request runs anew, or is refused.",
+        says: "After that time the key gets a clear response: the request runs anew, or is \
+               refused.",
         source: "Draft 2.3: a resource defines when keys expire, and publishes it",
         link: DRAFT,
         run: over,

@@ -22,7 +22,7 @@ pub(super) const CASES: &[Case] = &[
         group: Group::Together,
         level: Level::Retry,
         harm: Harm::Blocked,
-        says: "Each of them gets the answer, or is told to wait. None gets a server error.",
+        says: "Each of them gets the response, or is told to wait. None gets a server error.",
         source: "A failure: whoever lost the race got a 503",
         link: "https://github.com/idempot-dev/idempot-js/pull/186",
         run: answers,
@@ -32,7 +32,8 @@ pub(super) const CASES: &[Case] = &[
         group: Group::Together,
         level: Level::Retry,
         harm: Harm::Blocked,
-        says: "Who was told to wait gets the answer once the first request has finished.",
+        says: "A request that was told to wait gets the response once the first request has \
+               finished.",
         source: "Draft 2.7: after a 409 no correction is required before the retry",
         link: DRAFT,
         run: afterwards,

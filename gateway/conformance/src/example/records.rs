@@ -93,7 +93,7 @@ impl Service {
         self.mistake_name(&state, &mut name, asked);
         if self.is_over(&state, &name) {
             if self.mistakes("time-over") {
-                return Err(Reply::problem(500, "A stored answer could not be read"));
+                return Err(Reply::problem(500, "A stored response could not be read"));
             }
             state.records.remove(&name);
         }

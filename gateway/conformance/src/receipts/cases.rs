@@ -32,13 +32,13 @@ pub(super) const FIRST_REQUEST: ReceiptCase = ReceiptCase {
 pub(super) const CASES: &[ReceiptCase] = &[
     ReceiptCase {
         id: "receipt-repeat",
-        says: "A request that is sent again gets the stored answer, and does not run.",
+        says: "A request that is sent again gets the stored response, and does not run.",
         run: repeat,
         gap: None,
     },
     ReceiptCase {
         id: "receipt-other-body",
-        says: "Another request with a used ID does not run. Its answer has the stored digest.",
+        says: "Another request with a used ID does not run. Its response has the stored digest.",
         run: other_body,
         gap: None,
     },
@@ -56,13 +56,13 @@ pub(super) const CASES: &[ReceiptCase] = &[
     },
     ReceiptCase {
         id: "receipt-twins",
-        says: "Eight equal requests at the same time run once, and get one answer.",
+        says: "Eight equal requests at the same time run once, and get the same response.",
         run: twins,
         gap: None,
     },
     ReceiptCase {
         id: "receipt-list",
-        says: "An answer is stored under each ID of a list, and found under any.",
+        says: "A response is stored under each ID of a list, and found under any.",
         run: list,
         gap: None,
     },
@@ -86,7 +86,7 @@ pub(super) const CASES: &[ReceiptCase] = &[
     },
     ReceiptCase {
         id: "receipt-answer-fails",
-        says: "If the answer cannot be stored, the effect is rolled back too.",
+        says: "If the response cannot be stored, the effect is rolled back too.",
         run: failures::answer_fails,
         gap: None,
     },
@@ -151,7 +151,8 @@ fn other_body(s: &Sender<'_>) -> Result<(), Stop> {
     s.ran_once(&first)?;
     s.require(
         confirms(&answer, &first) && !confirms(&answer, &other),
-        "the answer to the other request lacks the stored digest, so the gateway cannot refuse it",
+        "the response to the other request lacks the stored digest, so the gateway cannot refuse \
+         it",
     )?;
     s.is_confirmed_success(&retry, &first, "the retry of the first request")?;
     s.is_same(&retry, &stored, "the retry of the first request")
@@ -280,7 +281,7 @@ fn probe(s: &Sender<'_>) -> Result<(), Stop> {
     s.require(effects > 0, "the retry, with a higher fence, did not run: the probe voids the key")?;
     s.require(
         (after.status, &after.body) != (before.status, &before.body),
-        "the probe gives one answer before and after the operation",
+        "the probe gives the same response before and after the operation",
     )?;
     s.require(late_effects == 0, "the attempt ran after the probe had asked about its fence")?;
     s.require(retry.is_success(), format!("the retry got a {}", retry.status))?;

@@ -12,8 +12,9 @@ use crate::attempt::Attempt;
 use crate::http1::Answer;
 use crate::trial::{OVERLAP_MIN, Stop, untried};
 
-const NEEDS_REFUSED_ANSWER: &str = "a database that refuses to store one answer: ALTER TABLE receipt \
-    ADD CHECK (status IS NULL OR digest <> repeat('f', 64))";
+const NEEDS_REFUSED_ANSWER: &str = "a database that refuses to store one response: ALTER TABLE \
+                                    receipt ADD CHECK (status IS NULL OR digest <> repeat('f', \
+                                    64))";
 const NEEDS_REFUSED_EFFECT: &str = "a database that refuses one effect: ALTER TABLE orders ADD CHECK \
     (reference NOT LIKE 'conformance-fails-%')";
 const NEEDS_REFUSED_COMMIT: &str =
@@ -84,11 +85,11 @@ fn leaves_nothing(
         s.trial.doubt(needs);
         s.require(
             effects > 0,
-            "the request succeeded without an effect: does the API answer before its commit?",
+            "the request succeeded without an effect: does the API respond before its commit?",
         )?;
         s.send(failing)?;
         let effects = s.trial.created(failing)?;
-        let why = format!("the API succeeded without a stored answer, and ran {effects} times");
+        let why = format!("the API succeeded without a stored response, and ran {effects} times");
         return s.require(effects == 1, why);
     }
     if let Some(error) = answer.filter(has_header) {

@@ -65,7 +65,7 @@ impl<'a> Sender<'a> {
             self.trial.pause(pause);
             last = self.send_once(attempt)?;
         }
-        last.ok_or_else(|| Stop::Failed("each try ended without an answer".to_owned()))
+        last.ok_or_else(|| Stop::Failed("each try ended without a response".to_owned()))
     }
 
     /// Sends the request, and requires a success that confirms its receipt.
@@ -84,11 +84,11 @@ impl<'a> Sender<'a> {
         self.require(answer.is_success(), format!("{what} got a {}", answer.status))?;
         self.require(
             has_header(answer),
-            format!("the answer to {what} has no header Idempotency-Receipt"),
+            format!("the response to {what} has no header Idempotency-Receipt"),
         )?;
         self.require(
             confirms(answer, attempt),
-            format!("the answer to {what} confirms another receipt than the request had"),
+            format!("the response to {what} confirms another receipt than the request had"),
         )
     }
 
@@ -107,11 +107,11 @@ impl<'a> Sender<'a> {
         };
         self.require(
             answer.header("location") == first.header("location"),
-            format!("{what} lacks the first answer's Location: store it with the receipt"),
+            format!("{what} lacks the first response's Location: store it with the receipt"),
         )?;
         self.require(
             first.body.is_empty() || media_type(answer) == media_type(first),
-            format!("{what} lacks the first answer's Content-Type: store it with the receipt"),
+            format!("{what} lacks the first response's Content-Type: store it with the receipt"),
         )?;
         self.require(answer.body == first.body, format!("{what} got another body"))
     }

@@ -73,7 +73,7 @@ fn a_report_has_a_form_for_everybody() {
     assert!(user.file("out/mine/badge.svg").starts_with("<svg"));
     let (code, table) = user.runs(&["compare", "out/mine/report.json"]);
     assert!(code == 0 && table.starts_with("|  | mine |\n"), "{table}");
-    assert!(table.contains("retry has the status of the first answer. | ✗ |"), "{table}");
+    assert!(table.contains("retry has the status of the first response. | ✗ |"), "{table}");
     for secret in ["alice", "bob"] {
         for file in ["junit.xml", "report.html", "report.md", "report.json"] {
             assert!(!user.file(&format!("out/mine/{file}")).contains(secret), "{file}");

@@ -176,7 +176,11 @@ fn a_missing_header_that_becomes_an_empty_id_fails() {
 #[test]
 fn an_effect_that_is_committed_before_its_receipt_fails() {
     fails(Form::EffectFirst, "receipt-answer-fails", "not in the receipt's transaction");
-    fails(Form::IgnoresReceiptError, "receipt-answer-fails", "without a stored answer, and ran 2");
+    fails(
+        Form::IgnoresReceiptError,
+        "receipt-answer-fails",
+        "without a stored response, and ran 2",
+    );
 }
 
 #[test]

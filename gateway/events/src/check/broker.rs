@@ -128,8 +128,8 @@ impl BrokerCheck {
         }
         for (name, _) in topics.extract_if(.., |(name, _)| consumer.has_dead_letters_in(name)) {
             self.warn(&format!(
-                "`topics` selects the dead-letter topic {name}. The consumer skips its own letters there, but takes \
-                 those of others for events"
+                "`topics` selects the dead-letter topic {name}. The consumer skips its own dead \
+                 letters there, but mistakes those of other consumers for events"
             ));
         }
         let mut dead_letters = BTreeSet::new();
@@ -230,8 +230,8 @@ impl BrokerCheck {
         let own_id = own_id.map_or(CLIENT_ID, |(_, id)| id);
         if let Some(other) = group.members.iter().find(|id| *id != own_id) {
             self.warn(&format!(
-                "the group {name} has members of another program (client {other:?}, assignor {:?}). Stop them first: \
-                 their events have no keys at the gateway",
+                "the group {name} has members of another application (client {other:?}, assignor \
+                 {:?}). Stop them first: their events have no keys at the gateway",
                 group.assignor
             ));
         }

@@ -15,7 +15,7 @@ pub(crate) struct DatabaseError {
 
 impl DatabaseError {
     pub(super) fn timed_out() -> Self {
-        let message = "the database did not answer in time".to_owned();
+        let message = "the database did not respond in time".to_owned();
         Self { message, code: None, constraint: None }
     }
 

@@ -12,7 +12,7 @@ use crate::event::Header;
 use crate::progress::{Position, Progress};
 use crate::settings::{Consumer, Kafka, Subscription};
 
-const ABSENT: &str = "this program was built without the feature `kafka`";
+const ABSENT: &str = "this binary was built without the feature `kafka`";
 
 /// Declares a type without values, and its methods.
 macro_rules! absent {

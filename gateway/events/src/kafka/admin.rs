@@ -63,7 +63,10 @@ fn request(
         let event = c::rd_kafka_queue_poll(queue, 2 * REQUEST_TIMEOUT_MS);
         c::rd_kafka_AdminOptions_destroy(options);
         c::rd_kafka_queue_destroy(queue);
-        anyhow::ensure!(!event.is_null(), client.context().explain("Kafka did not answer in time"));
+        anyhow::ensure!(
+            !event.is_null(),
+            client.context().explain("Kafka did not respond in time")
+        );
         let response = Response(event);
         succeeded(c::rd_kafka_event_error(event).into())?;
         Ok(response)

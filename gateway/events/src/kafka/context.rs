@@ -102,8 +102,8 @@ impl Context {
             Some(
                 RDKafkaErrorCode::NotImplemented | RDKafkaErrorCode::UnsupportedCompressionType,
             ) => ReadError::Fatal(format!(
-                "the topic has records that are compressed in a way that this program cannot read ({reason}): \
-                     for zstd it must be built with the feature `kafka-zstd`"
+                "the topic has records that are compressed in a way that this binary cannot read \
+                 ({reason}): for zstd it must be built with the feature `kafka-zstd`"
             )),
             Some(
                 RDKafkaErrorCode::BadCompression

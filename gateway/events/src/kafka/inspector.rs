@@ -56,7 +56,7 @@ impl Inspector {
                 return Err(super::types::ReadError::Fatal(reason).into());
             }
         }
-        anyhow::bail!(context.explain("Kafka does not answer"))
+        anyhow::bail!(context.explain("Kafka does not respond"))
     }
 
     /// The existing topics that these names and patterns select, with their numbers of partitions.

@@ -71,7 +71,7 @@ impl Tokens {
         self.valid().ok_or_else(|| match refreshed {
             Ok(Ok(())) => "the token endpoint gave a token that has expired".to_owned(),
             Ok(Err(error)) => format!("the token endpoint failed: {error:#}"),
-            Err(_) => "the token endpoint did not answer in time".to_owned(),
+            Err(_) => "the token endpoint did not respond in time".to_owned(),
         })
     }
 
@@ -89,7 +89,7 @@ impl Tokens {
         let token =
             runtime.block_on(async { tokio::time::timeout(REQUEST_TIMEOUT, self.fetch()).await });
         runtime.shutdown_background();
-        let token = token.context("no answer in time")??;
+        let token = token.context("no response in time")??;
         *self.latest.lock() = Some(token);
         Ok(())
     }
@@ -120,9 +120,9 @@ impl Tokens {
                 code.len() < 40 && code.bytes().all(|b| b.is_ascii_lowercase() || b == b'_')
             };
             let code = json_field(&body, "error").filter(|code| is_code(code)).unwrap_or_default();
-            anyhow::bail!("it answered {} {code}", head.status.as_u16());
+            anyhow::bail!("it responded with {} {code}", head.status.as_u16());
         }
-        token_of(&body, asked).context("its answer has no `access_token`")
+        token_of(&body, asked).context("its response has no `access_token`")
     }
 }
 

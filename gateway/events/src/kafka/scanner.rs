@@ -134,7 +134,7 @@ impl Scanner {
                 break Ok(());
             } else if left.is_zero() {
                 break Err(ReadError::Transient(
-                    self.consumer.context().explain("Kafka did not answer in time"),
+                    self.consumer.context().explain("Kafka did not respond in time"),
                 ));
             }
             let partition = match self.consumer.poll(left) {

@@ -30,7 +30,7 @@ table! {
         /// With `false`, `sslmode=require` accepts any certificate, as libpq does. Whoever can intercept
         /// the connection can then pose as the server.
         "check_certificate" => check_certificate: bool { default true; },
-        /// How long one statement may take. After that the connection is given up and opened anew.
+        /// How long one statement may take. After that the connection is closed and reopened.
         "timeout" => timeout: Duration {
             default "10s";
             from "100ms" to "10m";

@@ -32,9 +32,9 @@ table! {
         "gateway" => gateway: Section<GatewayDocument> {},
         /// The Kafka cluster.
         "kafka" => kafka: Section<KafkaDocument> {},
-        /// Relays: each carries the rows of one outbox table.
+        /// Relays: each delivers the rows of one outbox table.
         "relay" => relays: Named<RelayDocument> {},
-        /// Consumers: each carries the records of topics.
+        /// Consumers: each delivers the records of topics.
         "consumer" => consumers: Named<ConsumerDocument> {},
     }
 }
@@ -60,27 +60,28 @@ table! {
             see "[Mappings](../guide/events-postgres.md#mappings)";
             example "debezium";
         },
-        /// What its columns are called, where that is not their usual name.
+        /// The names of the table's columns, if they differ from the defaults.
         "columns" => columns: ColumnsDocument { absent "the usual names"; },
-        /// What its statuses are called.
+        /// The values that the table uses for each status.
         "statuses" => statuses: StatusesDocument { absent "the usual names"; },
         /// The guarded route to which each event is sent. It can have [placeholders](#placeholders), and can begin
         /// with a method and a space.
         "path" => path: RequestPath { absent "only events with a path in `paths` are sent"; example "/v1/charges"; },
         /// Other routes, by the event's type.
         "paths" => paths: Named<RequestPath> {},
-        /// `POST`, `PUT`, `PATCH`, `DELETE` or a placeholder, for paths that name no method.
+        /// `POST`, `PUT`, `PATCH`, `DELETE` or a placeholder, for paths that do not begin with a
+        /// method.
         "method" => method: RequestMethod { default "POST"; },
-        /// Headers of the event that are passed on. A final `*` matches any rest. `traceparent` and
-        /// `tracestate` are always passed on.
+        /// Headers of the event that are passed on. A final `*` matches any suffix. `traceparent`
+        /// and `tracestate` are always passed on.
         "pass_headers" => pass_headers: List<String> { absent "all"; example ["tenant", "x-*"]; },
-        /// Further headers, by name. Their values can have placeholders.
+        /// Additional headers, by name. Their values can have placeholders.
         "headers" => headers: Named<Template> {},
         /// The Kafka topic to which events are written, instead of a route. The record's key is the
-        /// aggregate's id, and its header `event-id` the event's. It can have placeholders.
+        /// aggregate's id, and its header `event-id` is the event's id. It can have placeholders.
         "topic" => topic: TopicName { example "orders"; },
-        /// The second part of each idempotency key, behind the event's id. Changing it makes all
-        /// unfinished events new to the gateway.
+        /// The second part of each idempotency key, after the event's id. If you change it, the
+        /// gateway treats all unfinished events as new.
         "consumer" => consumer: String { absent "the relay's name"; },
         /// The media type of the payloads.
         "content_type" => content_type: HeaderText { default "application/json"; },
@@ -99,24 +100,25 @@ table! {
             default "65MiB";
             from "1KiB" to "512MiB";
         },
-        /// The pause before the next look at the table when nothing was due.
+        /// How long to wait before polling the table again when no row was due.
         "poll" => poll: Duration {
             default "200ms";
             from "10ms" to "1m";
         },
-        /// How long a batch may take, from its claim to the last answer. After SIGTERM the running batches
-        /// have the rest of this time.
+        /// How long a batch may take, from its claim to the last response. After SIGTERM the
+        /// running batches have the rest of this time.
         "deadline" => deadline: Duration {
             default "60s";
             from "1s" to "1h";
         },
-        /// Rows that are `PUBLISHING` for longer go back to `PENDING`: their relay is gone. Must be longer
-        /// than `deadline`.
+        /// Rows that are `PUBLISHING` for longer than this go back to `PENDING`, because their
+        /// relay is assumed to have died. Must be longer than `deadline`.
         "return_after" => return_after: Duration {
             default "5m";
             from "2s" to "7d";
         },
-        /// A row that keeps failing is parked when it is older than this and others get through.
+        /// A row that keeps failing is parked when it is older than this and other rows are being
+        /// delivered.
         "park_after" => park_after: Duration {
             default "1d";
             from "1s" to "365d";
@@ -136,7 +138,8 @@ table! {
         "topics" => topics: List<Subscription> { required ""; example ["orders"]; },
         /// The consumer group. All processes with the same group share the partitions.
         "group" => group: String { absent "the consumer's name"; },
-        /// Where a group begins that has no offset in any of these topics. `committed` refuses such a group.
+        /// Where a group starts if it has no committed offset in any of these topics. `committed`
+        /// refuses to start such a group.
         "start" => start: Start {
             absent "`earliest`, with a warning of `check`";
             see "[Where a new group starts](../guide/events-kafka.md#where-a-new-group-starts)";
@@ -147,29 +150,32 @@ table! {
         "path" => path: RequestPath { absent "only events with a path in `paths` are sent"; example "/v1/charges"; },
         /// Other routes, by the event's type.
         "paths" => paths: Named<RequestPath> {},
-        /// `POST`, `PUT`, `PATCH`, `DELETE` or a placeholder, for paths that name no method.
+        /// `POST`, `PUT`, `PATCH`, `DELETE` or a placeholder, for paths that do not begin with a
+        /// method.
         "method" => method: RequestMethod { default "POST"; },
-        /// Headers of the event that are passed on. A final `*` matches any rest. `traceparent` and
-        /// `tracestate` are always passed on.
+        /// Headers of the event that are passed on. A final `*` matches any suffix. `traceparent`
+        /// and `tracestate` are always passed on.
         "pass_headers" => pass_headers: List<String> { absent "none"; example ["tenant", "x-*"]; },
-        /// Further headers, by name. Their values can have placeholders.
+        /// Additional headers, by name. Their values can have placeholders.
         "headers" => headers: Named<Template> {},
-        /// An outbox table, instead of a route: each event becomes a row there and a row in `processed`, in
-        /// one transaction. A relay carries it on.
+        /// An outbox table, instead of a route: each event becomes a row there and a row in
+        /// `processed`, in one transaction. A relay then delivers it.
         "outbox" => outbox: String { example "outbox_event"; },
         /// The table of processed events, for `outbox`.
         "processed" => processed: String { default "processed_event"; },
-        /// When processed events are forgotten. Must be longer than the topics keep their records.
+        /// How long processed events are remembered. Must be longer than the topics keep their
+        /// records.
         "forget_after" => forget_after: Duration {
             default "30d";
             from "1s" to "3650d";
         },
-        /// The second part of each idempotency key, behind the event's id. Changing it makes all events new.
+        /// The second part of each idempotency key, after the event's id. If you change it, all
+        /// events are treated as new.
         "consumer" => consumer: String { absent "the consumer's name"; },
         /// The media type of the payloads.
         "content_type" => content_type: HeaderText { default "application/json"; },
-        /// Where the event's id comes from. `offset` makes one of topic, partition and offset: an event that
-        /// its producer has written twice then counts as two.
+        /// Where the event's id comes from. `offset` builds an id from topic, partition and offset:
+        /// an event that its producer has written twice then counts as two.
         "event_id" => event_id: EventId { default "header"; see "[Ids](../guide/events-kafka.md#ids)"; },
         /// The header of a record that holds the event's id.
         "event_id_header" => event_id_header: String { default "event-id"; },
@@ -179,9 +185,11 @@ table! {
         "event_id_field" => event_id_field: String { default "id"; example "meta.id"; },
         /// The field of the JSON payload that holds the type.
         "event_type_field" => event_type_field: String { absent "the type is in a header"; example "meta.type"; },
-        /// Which one counts if a record has the header for the id, or for the type, more than once.
+        /// Which value is used if a record has the header for the id, or for the type, more than
+        /// once.
         "repeated_headers" => repeated_headers: RepeatedHeaders { default "last"; },
-        /// What becomes of a record with a null value. `send` needs an id, or makes a dead letter.
+        /// What happens to a record with a null value. With `send`, a record that has no event id
+        /// becomes a dead letter.
         "tombstones" => tombstones: Tombstones { default "send"; },
         /// How much memory the records of this consumer take, in its own queue and in the Kafka client's.
         /// Very repetitive records that are compressed with zstd can take several times as much.
@@ -200,10 +208,10 @@ table! {
             default "60s";
             from "1s" to "1h";
         },
-        /// The topic for events that never get through.
+        /// The topic for events that cannot be delivered.
         "dead_letters" => dead_letters: String { absent "the record's topic with `.dead-letters`"; },
-        /// An event that keeps failing becomes a dead letter when it is older than this and others get
-        /// through.
+        /// An event that keeps failing becomes a dead letter when it is older than this and other
+        /// events are being delivered.
         "dead_letter_after" => dead_letter_after: Duration {
             default "1d";
             from "1s" to "365d";

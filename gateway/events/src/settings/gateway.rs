@@ -17,11 +17,11 @@ table! {
     GatewayDocument {
         /// Where the gateway listens.
         "url" => url: GatewayUrl { example "http://127.0.0.1:8080"; },
-        /// The header that says who is asking, as the route's `scope` or `auth` expects it.
+        /// The header that identifies the caller, as the route's `scope` or `auth` expects it.
         "credential_header" => credential_header: HeaderText { default "Authorization"; },
         /// Its value. Keep it out of this file: `ONCEGATE_GATEWAY__CREDENTIAL`.
         "credential" => credential: Secret<String> { absent "the header is not sent"; },
-        /// A file with that value. It is read at the start.
+        /// A file with that value. It is read at startup.
         "credential_file" => credential_file: String { example "/run/secrets/gateway"; },
         /// The credential for events that were written before `previous_until`. If the credential is the
         /// route's scope, this keeps their keys when it changes.
@@ -35,9 +35,9 @@ table! {
             absent "the machine's certificates";
             example "gateway-ca.pem";
         },
-        /// The gateway's policy file, or the directory of them, relative to the working directory. With it,
-        /// `check` looks whether the routes are guarded, and remember keys for long enough. `run` learns
-        /// from it how long an event that may have run can be retried.
+        /// The gateway's policy file, or the directory of them, relative to the working directory.
+        /// With it, `check` verifies that the routes are guarded and remember keys for long enough.
+        /// `run` learns from it how long an event that may have run can be retried.
         "policy" => policy: String { absent "routes are not checked"; example "policies"; },
     }
 }

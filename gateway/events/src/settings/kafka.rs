@@ -42,11 +42,12 @@ table! {
         "username" => username: String { example "events"; },
         /// The password, or the client secret. Keep it out of this file: `ONCEGATE_KAFKA__PASSWORD`.
         "password" => password: Secret<String> {},
-        /// A file with that password. It is read at the start.
+        /// A file with that password. It is read at startup.
         "password_file" => password_file: String { example "/run/secrets/kafka"; },
         /// The SASL mechanism.
         "mechanism" => mechanism: Mechanism { default "PLAIN"; },
-        /// For `OAUTHBEARER`: the token endpoint, which is asked with the grant `client_credentials`.
+        /// For `OAUTHBEARER`: the token endpoint, which is called with the `client_credentials`
+        /// grant.
         "token_url" => token_url: TokenUrl { example "https://id.example.com/oauth2/token"; },
         /// The parameter `scope` of that request.
         "token_scope" => token_scope: String { example "kafka"; },
@@ -67,7 +68,7 @@ table! {
         "partitioner" => partitioner: Partitioner { absent "`murmur2` in edition 2; `crc32` in edition 1"; example "murmur2"; },
         /// How records are compressed when they are written. All of these can be read.
         "compression" => compression: Compression { default "none"; },
-        /// Further properties of librdkafka.
+        /// Additional properties of librdkafka.
         "properties" => properties: Properties {
             see "[Client properties](../guide/events-kafka.md#client-properties)";
         },
@@ -243,7 +244,7 @@ fn check_companions(document: &KafkaDocument, report: &Report) {
         needs(field.place(), !token_url.is_absent(), "`token_url`");
     }
     needs(token_url.place(), is_oauth, "`mechanism = \"OAUTHBEARER\"`");
-    let feature = |name: &str| format!("a program that was built with the feature `{name}`");
+    let feature = |name: &str| format!("a binary that was built with the feature `{name}`");
     let uses_openssl = tls.value || mechanism.value != Mechanism::Plain;
     let place = tls.place().or(mechanism.place());
     needs(place, !uses_openssl || cfg!(feature = "kafka-tls"), &feature("kafka-tls"));

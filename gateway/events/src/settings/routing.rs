@@ -160,7 +160,7 @@ impl HeaderFields {
             } else if is_credential || is_reserved(name) {
                 report.problem(
                     place,
-                    format!("must not name `{name}`: the program sets it, or leaves it out"),
+                    format!("must not name `{name}`: oncegate-events sets it, or leaves it out"),
                 );
             }
         };

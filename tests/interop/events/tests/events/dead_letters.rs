@@ -99,7 +99,10 @@ async fn letters_of_any_size_come_back_once_with_their_keys(world: &World, is_me
     };
     let listed = command(&[]).text;
     assert_eq!(listed.lines().count(), 3, "{listed}");
-    assert!(listed.contains("back:0:2  back:0:2:billing  the gateway answered 403"), "{listed}");
+    assert!(
+        listed.contains("back:0:2  back:0:2:billing  the gateway responded with 403"),
+        "{listed}"
+    );
     assert_eq!(command(&["--return-all"]).code, Some(1), "they are still forbidden");
     is_mended.store(true, Ordering::Relaxed);
     let before = world.shop.charges().len();
