@@ -159,7 +159,7 @@ step("the upstream dies under many requests and a gateway is killed: the totals 
   const refunds = await world.hold(world.gateways, "/v1/refunds", REFUNDS);
   await world.payments.die();
   assert.deepEqual(new Set(await Promise.all([...payments, ...refunds])), new Set(["unknown"]));
-  await seeRow(page, "Upstream endpoints", /payments.*Failing.*no answer 390 /);
+  await seeRow(page, "Upstream endpoints", /payments.*Failing.*no response 390 /);
 
   await world.payments.start();
   const payouts = await world.hold([third], "/v1/payouts", PAYOUTS);
@@ -245,7 +245,7 @@ step("a route opens to show what it does", async (t) => {
   await page.getByLabel("Search").fill("refund");
   assert.equal(await rows(page, "Routes").count(), 1);
   await page.getByRole("link", { name: "create-refund" }).click();
-  await see(page, "Gets the stored answer for 2h.");
+  await see(page, "Gets the stored response for 2h.");
   await see(page, "Each caller has its own keys, by header x-api-key.");
   await seeRow(page, "Upstream endpoints", "payments");
   for (const [name, text] of [["add-review", "every request runs"], ["catalogue", "Not guarded"], ["none", "no route with this"]]) {
@@ -369,7 +369,7 @@ step("a key is found by its name and resolved, and markup in it stays text", asy
   await press(dialog, "Resolve 1 key as completed");
   await see(dialog, "1 of 1 key resolved");
   await press(dialog, "Close");
-  await see(page, "Completed, answer not stored");
+  await see(page, "Completed, response not stored");
   assert.equal(await second.send("/v1/payments", MARKUP, { lose: true }), "tombstone");
 });
 
@@ -521,13 +521,13 @@ step("without its store or its gateway, the console says so and claims nothing",
   await look(page, "store-away");
   for (const name of ["History", "Unknown"]) {
     await go(page, name);
-    await see(page, "The store does not answer, so this cannot be shown.");
+    await see(page, "The store does not respond, so this cannot be shown.");
   }
   assert.equal(await page.getByText("No outcome is unknown.").count(), 0);
   await go(page, "Fleet");
   await see(page, "This list is out of date.");
   await go(page, "Overview");
   await first.kill();
-  await see(page, /The gateway does not answer\. What you see is from \d\d:\d\d:\d\d\./);
+  await see(page, /The gateway does not respond\. What you see is from \d\d:\d\d:\d\d\./);
   await look(page, "gateway-away");
 });

@@ -8,7 +8,7 @@ const POST_TIMEOUT_MS = 60_000;
 /** A failed call. `status` is 0 if there was no response. `problem` is its body (RFC 9457). */
 export class ApiError extends Error {
   constructor(status, problem) {
-    super(problem.detail || problem.title || `The gateway answered with status ${status}.`);
+    super(problem.detail || problem.title || `The gateway responded with status ${status}.`);
     this.status = status;
     this.code = problem.code;
     this.problem = problem;
@@ -47,7 +47,7 @@ async function call(path, options, timeoutMs) {
     response = await fetch(path, { ...options, headers, cache: "no-store", signal: AbortSignal.timeout(timeoutMs) });
     if (response.ok) return await response.json();
   } catch {
-    throw new ApiError(0, { detail: "The gateway does not answer." });
+    throw new ApiError(0, { detail: "The gateway does not respond." });
   }
   throw new ApiError(response.status, await response.json().catch(() => ({})));
 }

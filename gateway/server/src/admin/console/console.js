@@ -100,7 +100,7 @@ function askForToken(complaint) {
 events.addEventListener("denied", () => askForToken("The gateway no longer accepts your token."));
 events.addEventListener("polled", () => {
   const lost = outage();
-  render(connection, lost && notice("bad", el("p", {}, el("strong", {}, "The gateway does not answer. "),
+  render(connection, lost && notice("bad", el("p", {}, el("strong", {}, "The gateway does not respond. "),
     lost.since && `What you see is from ${clock(lost.since)}. `, "The console keeps trying.")));
 });
 signOut.addEventListener("click", () => askForToken());

@@ -60,7 +60,7 @@ export function problems(activity, totals, fleet, status) {
   const failed = requestsIn(outcomes, "failed");
   if (failed && !found.length) say("note", `${plural(failed, "request")} failed in the last minute.`);
   if (!found.length && [activity, totals, fleet, status].every(({ data, error }) => data && !error)) {
-    say("good", "No problems.", "The store answers, no outcome is unknown, and the gateways agree.");
+    say("good", "No problems.", "The store responds, no outcome is unknown, and the gateways agree.");
   }
   return found;
 }
@@ -85,7 +85,7 @@ function limited(options, weights) {
   ];
 }
 
-const RESULTS = { unsent: "not sent", lost: "no answer" };
+const RESULTS = { unsent: "not sent", lost: "no response" };
 
 export function endpointTable(endpoints) {
   const results = (endpoint) => Object.entries(endpoint.results)
@@ -93,7 +93,7 @@ export function endpointTable(endpoints) {
   return limited({
     label: "Upstream endpoints",
     rows: endpoints,
-    none: "The policies name no upstream.",
+    none: "The policies define no upstream.",
     columns: [
       { head: "Endpoint", isName: true, cell: (row) => [row.upstream, " ", el("small", {}, row.endpoint)] },
       { head: "Health", cell: (row) => badge(...healthOf(row)) },

@@ -63,7 +63,7 @@ function totals(entries) {
   const amounts = Map.groupBy(entries.flatMap((entry) => Object.entries(entry.amounts)), ([unit]) => unit);
   return tiles([
     { name: "Executions", value: count(total(entries, "executions")), detail: "Fleet, sent upstream" },
-    { name: "Replays", value: count(total(entries, "replays")), detail: "Fleet, got the stored answer" },
+    { name: "Replays", value: count(total(entries, "replays")), detail: "Fleet, got the stored response" },
     { name: "Duplicates refused", value: count(total(entries, "refusals")), detail: "Fleet, did not run again" },
     { name: "Upstream time saved", value: span(total(entries, "saved_seconds")), detail: "Fleet, by replays" },
     ...[...amounts].map(([unit, own]) =>

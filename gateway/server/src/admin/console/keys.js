@@ -88,7 +88,7 @@ function search(routes) {
       if (error.problem.resolved && result.isConnected) return void (location.hash = `keys/${error.problem.identity}`);
       const words = {
         "no-record": "There is no such key. It was never used, belongs to another caller, was freed, or has expired.",
-        "store-unavailable": "The store does not answer.",
+        "store-unavailable": "The store does not respond.",
       };
       render(result, notice("note", el("p", {}, words[error.code] ?? error.message)));
     }
@@ -106,7 +106,7 @@ function byIdentity() {
     location.hash = `keys/${digits.value.trim().toLowerCase()}`;
   };
   return el("form", { class: "stack", onsubmit },
-    field("Identity", digits, "All 64 digits, or the 12 of a log line."),
+    field("Identity", digits, "All 64 digits, or the first 12, as a log line shows them."),
     el("p", {}, el("button", { type: "submit" }, "Open")));
 }
 
@@ -157,7 +157,7 @@ function describe(record) {
       ["Started", when(record.reserved_at)],
       [record.resolvable ? "Unknown since" : "Ended", record.since !== record.reserved_at && when(record.since)],
       ["Expires", when(record.expires_at)],
-      ["Answer", answer(record.answer)],
+      ["Response", answer(record.answer)],
       ["Trace", record.trace_id && code(record.trace_id)],
       ["Identity", code(record.identity)],
       ["Fence", record.fence != null && code(record.fence)],

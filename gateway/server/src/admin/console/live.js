@@ -89,7 +89,7 @@ export function region(signal, path, draw) {
 export function missing(error) {
   if (!error) return el("p", { class: "empty", role: "status" }, "Loading…");
   const text = error.code === "store-unavailable"
-    ? "The store does not answer, so this cannot be shown. The console keeps trying."
+    ? "The store does not respond, so this cannot be shown. The console keeps trying."
     : error.message;
   return notice("bad", el("p", {}, text));
 }

@@ -20,12 +20,12 @@ const CHOICES = {
   completed: {
     label: "Completed",
     effect: "Retries are told that the operation is done, and it does not run again.",
-    risk: "An operation that the upstream did not execute is then lost.",
+    risk: "If the upstream did not execute the operation, it is then lost.",
   },
   "never-happened": {
     label: "Never happened",
     effect: "The key is freed, and the next retry runs the operation.",
-    risk: "An operation that the upstream did execute, or still works on, then runs twice.",
+    risk: "If the upstream did execute the operation, or is still working on it, it then runs twice.",
   },
 };
 
@@ -95,7 +95,7 @@ async function collect(dialog, filter) {
     } while (page.next && records.size < KEYS_MAX && dialog.element.open);
   } catch (error) {
     if (!(error instanceof ApiError)) throw error;
-    const why = error.code === "store-unavailable" ? "The store does not answer." : error.message;
+    const why = error.code === "store-unavailable" ? "The store does not respond." : error.message;
     return dialog.show("The keys cannot be read", notice("bad", el("p", {}, `${why} Nothing was changed.`)),
       buttons(dialog.closeButton("Close")));
   }
@@ -219,7 +219,7 @@ function report(dialog, records, decision, results, failure) {
   const open = records.filter(({ identity }) => RESULTS[results.get(identity)].isOpen);
   const { label, effect } = CHOICES[decision.outcome];
   const resolved = byResult.get("resolved")?.length ?? 0;
-  const why = failure?.code === "store-unavailable" ? "The store does not answer." : failure?.message;
+  const why = failure?.code === "store-unavailable" ? "The store does not respond." : failure?.message;
   dialog.show(`${count(resolved)} of ${plural(results.size, "key")} resolved as ${label.toLowerCase()}`,
     why && notice("bad", el("p", {}, why)),
     resolved > 0 && notice("good", el("p", {}, effect)),

@@ -64,7 +64,7 @@ function routeTable(all, warned, wanted) {
 /** The severity, the label and the meaning of each level. */
 const LEVELS = {
   "at-most-once": ["good", "At most once", "After a crash, the outcome of a request may be unknown."],
-  "exactly-once": ["good", "Exactly once", "The upstream keeps receipts, so a request without an answer is sent again."],
+  "exactly-once": ["good", "Exactly once", "The upstream keeps receipts, so a request without a response is sent again."],
   "fallen-back": ["bad", "Fallen back to at most once", "The upstream did not confirm a receipt, so no request is sent again."],
 };
 
@@ -77,8 +77,8 @@ function lastReload(last, warnings) {
   if (!last) return null;
   if (!last.ok || last.waits_until) {
     const [lead, rest] = last.waits_until
-      ? ["A saved change would remove a guard.", " The guard counts until the wait is over."]
-      : [`The last reload was refused ${relative(last.at)}.`, " The former policies still serve."];
+      ? ["A saved change would remove a guard.", " The guard stays in force until the wait is over."]
+      : [`The last reload was refused ${relative(last.at)}.`, " The previous policies are still active."];
     return notice("bad",
       el("p", {}, el("strong", {}, lead), rest),
       el("pre", {}, [last.error, ...last.notes].filter(Boolean).join("\n")));
@@ -144,10 +144,10 @@ function behaviour(settings, statuses, level) {
     ["Scope", scope === "shared" ? "All callers share their keys." : `Each caller has its own keys, by ${scope}.`],
     ["Fingerprint", ["Another request with the same key is refused. Requests are compared as ", code(settings.fingerprint), "."]],
     ["Retry while it runs", inFlight.wait
-      ? `Waits up to ${inFlight.wait} for the first answer.`
+      ? `Waits up to ${inFlight.wait} for the first response.`
       : `Is refused with ${settings.in_flight_status}.`],
     ["Retry after it completed", [
-      settings["settle.keep"] ? `Gets the stored answer for ${retention}. ` : `Is told for ${retention} that the operation is done. `,
+      settings["settle.keep"] ? `Gets the stored response for ${retention}. ` : `Is told for ${retention} that the operation is done. `,
       refuseFor ? `Then it is refused for ${refuseFor}. After that it runs again.` : "After that it runs again."]],
     ["Retry after an unknown outcome", level === "exactly-once" ? "Is sent again. The receipt keeps it from running twice." : [
       settings.on_unknown === "hold"
@@ -160,6 +160,6 @@ function behaviour(settings, statuses, level) {
     ["Statuses with unknown outcome", [ranges("unknown"), el("small", {}, "Headers such as Retry-After",
       settings["settle.plugin"] && ` and the plugin ${settings["settle.plugin"]}`, " can change what a status means.")]],
     ["If the store fails", action("on_store_error")],
-    ["If a plugin fails", settings.on_plugin_error === "next" ? "The next plugin is asked." : action("on_plugin_error")],
+    ["If a plugin fails", settings.on_plugin_error === "next" ? "The next plugin is called." : action("on_plugin_error")],
   ];
 }

@@ -25,6 +25,6 @@ function route(each) {
       ["Requests", count(each.requests)],
       ["Repeats that would not have run", count(each.duplicates)],
       ["Would have been refused", count(sum(Object.values(each.refusals)))],
-      ["Repeats with another answer", count(each.answers.other + each.answers.other_derived)],
+      ["Repeats with a different response", count(each.answers.other + each.answers.other_derived)],
     ]));
 }

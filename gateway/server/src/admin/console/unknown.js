@@ -187,7 +187,7 @@ function keyList(signal, readFilter) {
       say(isWhole ? "good" : "note", `Downloaded ${plural(keys, "key")}.${isWhole ? "" : " There may be more: the list is too long, or is still being counted."}`);
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
-      say("bad", `Nothing was downloaded. ${error.code === "store-unavailable" ? "The store does not answer." : error.message}`);
+      say("bad", `Nothing was downloaded. ${error.code === "store-unavailable" ? "The store does not respond." : error.message}`);
     } finally {
       isDownloading = false;
     }
