@@ -5,7 +5,7 @@
 #   curl -i http://127.0.0.1:8080/v1/payments -H 'X-Api-Key: demo' \
 #        -H 'Idempotency-Key: "order-1"' --json '{"amount": 500}'
 #
-# The same at port 8081, the other gateway, gives the first answer again and charges nothing.
+# The same at port 8081, the other gateway, returns the first response again and charges nothing.
 name: oncegate
 
 x-oncegate: &oncegate

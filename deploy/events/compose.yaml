@@ -29,7 +29,7 @@ services:
     configs:
       - source: events
         target: /etc/oncegate-events/events.toml
-    # Longer than the longest `deadline`, so that events under way can end.
+    # Longer than the longest `deadline`, so that events in flight can finish.
     stop_grace_period: 75s
 
   gateway:

@@ -42,7 +42,7 @@ spec:
       # It never speaks to Kubernetes.
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # Longer than the longest `deadline`, so that events under way can end.
+      # Longer than the longest `deadline`, so that events in flight can finish.
       terminationGracePeriodSeconds: 75
       securityContext:
         runAsNonRoot: true

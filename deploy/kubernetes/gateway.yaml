@@ -99,9 +99,9 @@ spec:
             requests:
               cpu: 500m
               memory: 256Mi
-            # No limit for the CPU: a gateway that is held back lets leases run out.
+            # There is no CPU limit, because a throttled gateway lets its leases expire.
             limits:
-              # The gateway fits its default limits to this. Half of it is for bodies and answers.
+              # The gateway fits its default limits to this. Half of it is for bodies and responses.
               memory: 1Gi
           securityContext:
             allowPrivilegeEscalation: false

@@ -1,5 +1,5 @@
 # Who may reach a gateway, and whom it may reach. Whoever reaches the admin port with its token can
-# free a key that may have been executed; whoever reaches Redis can read every kept answer.
+# free a key that may have been executed; whoever reaches Redis can read every stored response.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -25,7 +25,7 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "The store is another one than a quarter of an hour ago, or an earlier state of it."
+          summary: "The store was replaced, or went back to an earlier state, in the last 15 minutes."
           runbook: docs/operations/runbook.md#oncegatestorereplaced
       - alert: OncegateFleetCanRunTwice
         expr: "max by (job) (oncegate_fleet_differences{can_run_twice=\"true\"}) > 0"
@@ -65,7 +65,7 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "{{ $labels.instance }} does not answer."
+          summary: "{{ $labels.instance }} does not respond."
           runbook: docs/operations/runbook.md#oncegatedown
       - alert: OncegateRetriesGetThrough
         expr: "sum by (job, operation, cause) ((oncegate_missed_retries_total{cause!=\"unguarded\"} unless oncegate_missed_retries_total{cause!=\"unguarded\"} offset 1h) or increase(oncegate_missed_retries_total{cause!=\"unguarded\"}[1h])) > 0"
@@ -90,7 +90,7 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.operation }} was executed, and nobody knows how that ended."
+          summary: "{{ $labels.operation }} was sent to the upstream, and its outcome is unknown."
           runbook: docs/operations/runbook.md#oncegateundecided
       - alert: OncegateReceiptsUnconfirmed
         expr: "sum by (job, operation) ((oncegate_requests_total{outcome=\"unconfirmed\"} unless oncegate_requests_total{outcome=\"unconfirmed\"} offset 10m) or increase(oncegate_requests_total{outcome=\"unconfirmed\"}[10m])) > 0"
@@ -130,7 +130,7 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "A change of the policies was refused; the ones before go on."
+          summary: "A policy reload was refused; the previous policies are still active."
           runbook: docs/operations/runbook.md#oncegatepoliciesrefused
       - alert: OncegateFleetDiffers
         expr: "max by (job) (oncegate_fleet_differences{can_run_twice=\"false\"}) > 0"
@@ -202,7 +202,7 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "The gateway caught itself at a fault and decided safely: {{ $labels.reason }}."
+          summary: "The gateway detected an internal fault and took the safe action: {{ $labels.reason }}."
           runbook: docs/operations/runbook.md#oncegateownfault
       - alert: OncegateTokenGuessed
         expr: "sum by (job) (increase(oncegate_admin_unauthorized_total[10m])) > 30"
@@ -226,7 +226,7 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "{{ $labels.task }} has stopped, and carries no events."
+          summary: "{{ $labels.task }} has stopped, and delivers no events."
           runbook: docs/guide/events-operations.md#oncegateeventsstopped
       - alert: OncegateEventsCutOff
         expr: "oncegate_events_cut_off == 1"
@@ -267,5 +267,5 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.task }} has an event that does not get through."
+          summary: "{{ $labels.task }} has an event that cannot be delivered."
           runbook: docs/guide/events-operations.md#oncegateeventsparked

@@ -16,7 +16,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: oncegate, operation: pay, severity: ticket}
             exp_annotations:
-              summary: pay was executed, and nobody knows how that ended.
+              summary: pay was sent to the upstream, and its outcome is unknown.
               runbook: docs/operations/runbook.md#oncegateundecided
       - eval_time: 20m
         alertname: OncegateUndecided
@@ -220,7 +220,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: oncegate, severity: page}
             exp_annotations:
-              summary: The store is another one than a quarter of an hour ago, or an earlier state of it.
+              summary: The store was replaced, or went back to an earlier state, in the last 15 minutes.
               runbook: docs/operations/runbook.md#oncegatestorereplaced
       - eval_time: 70m
         alertname: OncegateStoreReplaced

@@ -2,14 +2,15 @@
 
 # The policy files: a name that ends in .toml, .yaml or .yml, and the text. From a file:
 #   --set-file 'policies.payments\.toml=payments.toml'
-# The gateways reload routes, upstreams, authenticators and plugins within a minute or so. A change of a setting
+# The gateways hot reload routes, upstreams, authenticators and plugins within a minute or so. A change of a setting
 # such as `[listener]` replaces the pods.
 policies: {}
 # A Secret of yours with further policy files, for `[secrets]` and `[sealing_keys]`. The chart does not see its
 # content. After a change: kubectl rollout restart deployment/NAME
 policySecret: ""
 
-# The chart makes a Secret of these. The gateways read token and password from files, and follow a change.
+# The chart creates a Secret from these values. The gateways read the token and the password from files, and reload
+# them when they change.
 secrets:
   # Protects the admin port. For example: openssl rand -hex 32
   adminToken: ""
@@ -28,7 +29,8 @@ store:
 # Before an upgrade, a Job checks the new policies with the new image and secrets. If it fails, nothing changes.
 check:
   enabled: true
-  # Also log in to the store, and refuse a change that would lose keys. Turn it off to upgrade while Redis is away.
+  # Also log in to the store, and refuse a change that would lose keys. Turn it off to upgrade while the store is
+  # down.
   againstStore: true
   timeoutSeconds: 600
   # The Job has `podLabels` and `podAnnotations`, but asks Istio, Linkerd and Vault for no sidecar. These override that.
@@ -52,24 +54,26 @@ autoscaling:
   enabled: false
   minReplicas: 3
   maxReplicas: 10
-  # Of the requested resources. 0 is not used.
+  # The target utilization of the requested resources. With 0, that resource is not used for scaling.
   targetCPUUtilizationPercentage: 70
   targetMemoryUtilizationPercentage: 0
   metrics: []
   behavior: {}
 podDisruptionBudget:
   enabled: true
-  # Or `minAvailable`, which wins.
+  # Or set `minAvailable`, which takes precedence.
   maxUnavailable: 1
 
 image:
-  # The name that the image archive has after `docker load`. The chart in a registry names the image beside it.
+  # The name that the image archive has after `docker load`. The chart in a registry refers to the image in the same
+  # registry.
   repository: oncegate
   # Empty: the version of the chart.
   tag: ""
-  # sha256:…, which wins over the tag.
+  # sha256:…, which takes precedence over the tag.
   digest: ""
-  # The program's version, if the tag does not show it. Before 0.3.0 it gets other probes and variables.
+  # The version of the binary, if the tag does not show it. Before 0.3.0 the chart uses different probes and
+  # variables.
   version: ""
   pullPolicy: IfNotPresent
 imagePullSecrets: []
@@ -105,21 +109,21 @@ serviceMonitor:
   enabled: false
   labels: {}
 
-# Pods get the sum of both, and 10 seconds more, to end, unless you set `terminationGracePeriodSeconds`.
-# These values win over `[drain]` in a policy file.
+# Pods get the sum of both values plus 10 seconds to stop, unless you set `terminationGracePeriodSeconds`. These
+# values take precedence over `[drain]` in a policy file.
 drain:
-  # For so long a stopping gateway still takes requests, until every client has heard of it.
+  # How long a stopping gateway still accepts requests, so that every client can notice that it is stopping.
   delaySeconds: 5
-  # For so long running operations may take after that. What is cut off becomes `unknown`.
+  # How long running operations may take after that. An operation that is cut off gets the outcome `unknown`.
   deadlineSeconds: 30
 
 resources:
   requests:
     cpu: 500m
     memory: 256Mi
-  # No limit for the CPU: a gateway that is held back lets leases run out.
+  # There is no CPU limit, because a throttled gateway lets its leases expire.
   limits:
-    # In edition 2, the gateway fits its default limits to this. Half of it is for bodies and answers.
+    # In edition 2, the gateway fits its default limits to this. Half of it is for bodies and responses.
     memory: 1Gi
 
 networkPolicy:
@@ -160,8 +164,8 @@ volumeMounts: []
 initContainers: []
 extraContainers: []
 
-# These change single fields of the chart's own, which meet the restricted pod security standard.
-# null removes a field. OpenShift assigns the ids itself, and refuses others:
+# These override single fields of the chart's own security contexts, which meet the restricted pod security
+# standard. null removes a field. OpenShift assigns the ids itself, and refuses others:
 #   podSecurityContext: { runAsUser: null, runAsGroup: null, fsGroup: null }
 podSecurityContext: {}
 securityContext: {}
@@ -211,7 +215,7 @@ events:
   envFrom: []
   # Empty: 100m and 64Mi are requested, and the limit is 512Mi.
   resources: {}
-  # Longer than the longest `deadline`, so that events under way can end.
+  # Longer than the longest `deadline`, so that events in flight can finish.
   terminationGracePeriodSeconds: 75
   volumes: []
   volumeMounts: []

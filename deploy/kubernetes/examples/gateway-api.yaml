@@ -1,5 +1,5 @@
 # Sends the writes through the gateways of ../gateway.yaml, and everything else straight to the API.
-# The gateway's policy needs a route for each write: it answers 404 to the others.
+# The gateway's policy needs a route for each write: it returns 404 for the others.
 apiVersion: gateway.networking.k8s.io/v1
 kind: HTTPRoute
 metadata:
@@ -17,7 +17,7 @@ spec:
         - { method: DELETE, path: { type: PathPrefix, value: /v1 } }
       backendRefs:
         - { name: oncegate, port: 80 }
-      # Longer than the policy's `upstream_timeout`, so that the client gets the gateway's answer.
+      # Longer than the policy's `upstream_timeout`, so that the client gets the gateway's response.
       timeouts:
         request: 65s
     - matches:

@@ -1,7 +1,7 @@
 # Sends the paths that have writes through the gateways of ../gateway.yaml, and all others straight to the API.
 #
 # An Ingress cannot match methods or headers. So reads of these paths pass the gateway too, unguarded. Its
-# policy needs a route for each path below them: it answers 404 to the others.
+# policy needs a route for each path below them: it returns 404 for the others.
 apiVersion: networking.k8s.io/v1
 kind: Ingress
 metadata:

@@ -1,5 +1,5 @@
 # Sends the writes of all clients in the mesh through the gateways of ../gateway.yaml, and everything else straight
-# to the API. The gateway's policy needs a route for each write: it answers 404 to the others.
+# to the API. The gateway's policy needs a route for each write: it returns 404 for the others.
 #
 # Istio routes by `Host`, so give the policy's upstream `host = "payments:9001"`.
 apiVersion: networking.istio.io/v1

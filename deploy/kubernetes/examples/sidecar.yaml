@@ -41,7 +41,7 @@ spec:
             - { name: ONCEGATE_ADMIN__TOKEN_FILE, value: /run/oncegate/secrets/admin-token }
             - { name: ONCEGATE_DRAIN__DELAY, value: 5s }
             - { name: ONCEGATE_DRAIN__DEADLINE, value: 30s }
-            # Otherwise one for each processor of the node.
+            # Otherwise one for each CPU of the node.
             - { name: ONCEGATE_LISTENER__THREADS, value: "2" }
             - { name: ONCEGATE_PLUGIN_CACHE__DIRECTORY, value: /run/oncegate/plugin-cache }
             # Only this pod can write to its volume, so the key need not be hidden.
