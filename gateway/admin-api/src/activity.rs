@@ -11,7 +11,7 @@ use crate::values::Time;
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Decisions")]
 pub struct Decisions<Decision> {
-    /// Number of the newest decision; ask with `after` this for what comes next.
+    /// The number of the newest decision. Pass it as `after` to get the decisions that follow.
     pub latest: u64,
     /// Oldest first.
     pub decisions: Vec<Decision>,
@@ -25,7 +25,7 @@ pub struct Activity {
     /// Oldest first.
     pub intervals: Vec<Interval>,
     pub last_minute: Interval,
-    /// Those with requests in the last minute.
+    /// The operations that had requests in the last minute.
     pub operations: Vec<OperationActivity>,
     pub endpoints: Vec<EndpointActivity>,
     /// Operations that this gateway executes now.
@@ -36,7 +36,7 @@ pub struct Activity {
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Interval {
     pub until: Time,
-    /// Its length.
+    /// The length of the interval.
     pub seconds: f64,
     /// Finished requests.
     pub outcomes: BTreeMap<String, u64>,

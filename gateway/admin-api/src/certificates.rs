@@ -40,6 +40,6 @@ pub enum CertificateState {
 pub struct FailedRenewal {
     /// When the gateway first found this reason.
     pub at: Time,
-    /// For people.
+    /// A human-readable description.
     pub reason: String,
 }

@@ -11,14 +11,15 @@ pub struct CurrentProblem {
     pub severity: Severity,
     /// Null unless the problem is about one route.
     pub operation: Option<String>,
-    /// What the gateway has seen. For people.
+    /// What the gateway has seen, in human-readable form.
     pub evidence: String,
-    /// What to do. For people.
+    /// What to do, in human-readable form.
     pub advice: String,
 }
 
-/// `critical`: requests fail, or run without the protection that the policy promises. `warning`: that can happen,
-/// or somebody has to act. `notice`: it is normal after a first start or during a deployment.
+/// `critical`: requests fail, or run without the protection that the policy promises. `warning`:
+/// that can happen, or somebody has to act. `notice`: it is normal after the first startup or
+/// during a deployment.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]

@@ -21,7 +21,7 @@ pub struct EraseRequest {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = BY_CHARS_MAX))]
     pub by: Option<String>,
-    /// How it is known, for the audit log.
+    /// How the outcome is known, for the audit log.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = NOTE_CHARS_MAX))]
     pub note: Option<String>,
@@ -62,9 +62,9 @@ pub struct EraseCounts {
     pub kept_keys: u64,
     /// Records by operation.
     pub operations: BTreeMap<String, u64>,
-    /// Selected executions that may still store an answer.
+    /// Selected executions that may still store a response.
     pub running: u64,
-    /// Answers that name no caller, and were not selected.
+    /// Responses that do not identify their caller, and were not selected.
     pub unlabelled: u64,
     /// Records that this gateway cannot read.
     pub unreadable: u64,

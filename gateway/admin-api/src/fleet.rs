@@ -17,7 +17,7 @@ pub struct Fleet {
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[schemars(inline)]
 pub struct FleetMember {
-    /// Random, and new with each start.
+    /// Random, and new at each startup.
     pub id: String,
     /// `admin.name`, or the host name.
     pub name: String,
@@ -31,7 +31,7 @@ pub struct FleetMember {
     /// A silent gateway was killed, hangs, or cannot reach the store.
     #[schemars(extend("enum" = ["running", "silent", "stopped"]))]
     pub state: String,
-    /// Whether it gave this answer.
+    /// Whether this gateway sent this response.
     pub is_this: bool,
 }
 

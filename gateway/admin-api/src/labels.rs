@@ -75,15 +75,15 @@ pub struct LabelledRecord {
     pub fence: Option<u64>,
     /// Equal in all records of one execution.
     pub execution: String,
-    /// `succeeded`: ended with 2xx.
+    /// `succeeded`: the execution ended with 2xx.
     pub outcome: Progress,
     pub reason: Option<String>,
     pub reserved_at: Option<Time>,
     pub since: Option<Time>,
-    /// Of namespace and key, without the caller; null without a label.
+    /// The digest of namespace and key, without the caller; null if the record has no label.
     pub key_digest: Option<String>,
-    /// Of the method and the path without ids; null if the route took one kind of request, or a release
-    /// before 0.5.0 wrote the record.
+    /// The digest of the method and the path without ids; null if the route took one kind of
+    /// request, or a release before 0.5.0 wrote the record.
     pub kind_digest: Option<String>,
     /// Method and path; with `keep_key`, while the outcome is open.
     pub request: Option<String>,

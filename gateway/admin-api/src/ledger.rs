@@ -18,7 +18,7 @@ pub struct Ledger {
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[schemars(inline)]
 pub struct LedgerPeriod {
-    /// Its beginning; with `by` that of the day or of the whole time.
+    /// The start of the hour; with `by`, the start of the day or of the whole period.
     pub hour: Time,
     pub operations: Vec<LedgerEntry>,
 }
@@ -29,14 +29,14 @@ pub struct LedgerEntry {
     pub operation: String,
     /// Upstream executions that were recorded.
     pub executions: u64,
-    /// Requests that got the answer of an earlier execution.
+    /// Requests that got the response of an earlier execution.
     pub replays: u64,
     /// Repeats that were refused instead of executed: in-progress, mismatch, tombstone, expired.
     pub refusals: u64,
-    /// How long the executions took that replays made unnecessary.
+    /// The total duration of the executions that replays saved.
     #[schemars(range(min = 0))]
     pub saved_seconds: f64,
-    /// Sums of what plugins named as `amount` of replayed requests, by unit.
+    /// Sums of what plugins reported as the `amount` of replayed requests, by unit.
     #[schemars(extend("additionalProperties" = { "type": "number", "minimum": 0 }))]
     pub amounts: BTreeMap<String, f64>,
     /// Requests by outcome, as in `oncegate_requests_total`.
@@ -61,11 +61,11 @@ pub struct ShadowRoute {
     pub duplicates: u64,
     /// Requests that would have been refused although they are no plain repeat, by outcome.
     pub refusals: BTreeMap<String, u64>,
-    /// Repeats, by whether the upstream answered them as the first time.
+    /// Repeats, by whether the upstream gave the same response as the first time.
     pub answers: RepeatedAnswers,
     /// Requests for which the store or a plugin failed.
     pub not_judged: u64,
-    /// May this policy be enforced?
+    /// Whether this policy is safe to enforce.
     pub enforce: ShadowVerdict,
     pub because: Vec<String>,
 }
@@ -74,9 +74,9 @@ pub struct ShadowRoute {
 #[schemars(inline)]
 pub struct RepeatedAnswers {
     pub same: u64,
-    /// With a key of the client: executed twice, today.
+    /// Repeats with a key from the client. These are currently executed twice.
     pub other: u64,
-    /// With a derived key: maybe two wishes that look alike.
+    /// Repeats with a derived key. These may be two separate requests that look alike.
     pub other_derived: u64,
 }
 

@@ -16,9 +16,9 @@ pub struct Problem {
     pub type_uri: String,
     pub title: String,
     pub status: u16,
-    /// Stable, for machines.
+    /// A stable, machine-readable code.
     pub code: String,
-    /// For people.
+    /// A human-readable description.
     pub detail: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub errors: Vec<FieldError>,
@@ -31,7 +31,7 @@ pub struct Problem {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<u64>")]
     pub fence: Option<Option<u64>>,
-    /// SHA-256 of namespace, operation, scope and key; the raw key is nowhere to be had.
+    /// SHA-256 of namespace, operation, scope and key; the raw key cannot be recovered from it.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "String", pattern(SHA256_PATTERN))]
     pub identity: Option<String>,

@@ -13,7 +13,7 @@ pub struct RecordList {
     pub limit: usize,
     /// Whether there are, or may be, more than these.
     pub more: bool,
-    /// Where to go on: the parameter `from` of the next call.
+    /// Where to continue: the parameter `from` of the next call.
     pub next: Option<String>,
     /// With a filter or an order: the number on all pages.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -35,26 +35,26 @@ pub struct Record {
     pub key: Option<String>,
     /// Method and path, without the query; with `keep_key`, while the outcome is open.
     pub request: Option<String>,
-    /// Only where one record is asked for.
+    /// Present only when a single record is requested.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<Resolved>")]
     pub resolved: Option<Option<Resolved>>,
     /// Null where no route has it any more, and for records of earlier versions.
     pub operation: Option<String>,
     pub state: StateName,
-    /// Why its end is unknown, or why its answer was not kept.
+    /// Why its outcome is unknown, or why its response was not kept.
     pub reason: Option<String>,
-    /// Whether it has an unknown end that somebody may settle.
+    /// Whether it has an unknown outcome that can be resolved.
     pub resolvable: bool,
-    /// When this state came about.
+    /// When the record entered this state.
     pub since: Option<Time>,
     pub reserved_at: Option<Time>,
     pub lease_until: Option<Time>,
     /// When the store forgets it.
     pub expires_at: Option<Time>,
-    /// Names this reservation among all of the key.
+    /// Identifies this reservation among all reservations of the key.
     pub fence: Option<u64>,
-    /// Of the first execution, if it was traced.
+    /// The trace of the first execution, if it was traced.
     #[schemars(pattern(TRACE_ID_PATTERN))]
     pub trace_id: Option<String>,
     /// Without its body and the values of its headers.
@@ -88,7 +88,7 @@ pub struct Resolved {
     pub source: String,
     pub by: String,
     pub at: Option<Time>,
-    /// Of the record that was resolved, which may be an earlier one.
+    /// The fence of the record that was resolved, which may be an earlier record.
     pub fence: Option<u64>,
 }
 
@@ -97,9 +97,9 @@ pub struct Resolved {
 #[serde(deny_unknown_fields, expecting = "an object")]
 #[schemars(rename = "Search")]
 pub struct FindRequest {
-    /// Of a guarded route.
+    /// The operation of a guarded route.
     pub operation: String,
-    /// The value of the route's scope header or cookie; left out where the scope is shared.
+    /// The value of the route's scope header or cookie; omit it if the scope is shared.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scope: Option<String>,
     /// Bare, or quoted as in the header.
@@ -110,7 +110,7 @@ pub struct FindRequest {
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Found")]
 pub struct FoundRecord<R = Record> {
-    /// SHA-256 of namespace, operation, scope and key; the raw key is nowhere to be had.
+    /// SHA-256 of namespace, operation, scope and key; the raw key cannot be recovered from it.
     #[schemars(pattern(SHA256_PATTERN))]
     pub identity: String,
     pub operation: String,

@@ -33,7 +33,7 @@ pub struct ResolveRequest {
     /// Who does it, for the audit log.
     #[schemars(length(min = 1, max = BY_CHARS_MAX))]
     pub by: String,
-    /// How it is known, for the audit log.
+    /// How the outcome is known, for the audit log.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = NOTE_CHARS_MAX))]
     pub note: Option<String>,
@@ -63,7 +63,7 @@ pub struct ForgetRequest {
     /// Who does it, for the audit log.
     #[schemars(length(min = 1, max = BY_CHARS_MAX))]
     pub by: String,
-    /// How it is known, for the audit log.
+    /// How the outcome is known, for the audit log.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = NOTE_CHARS_MAX))]
     pub note: Option<String>,
@@ -75,7 +75,7 @@ pub struct ForgetRequest {
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Settled")]
 pub struct ChangedRecord {
-    /// SHA-256 of namespace, operation, scope and key; the raw key is nowhere to be had.
+    /// SHA-256 of namespace, operation, scope and key; the raw key cannot be recovered from it.
     #[schemars(pattern(SHA256_PATTERN))]
     pub identity: String,
     #[schemars(extend("enum" = ["never-happened", "completed", "forgotten"]))]
@@ -94,12 +94,13 @@ pub struct ResolveManyRequest {
     /// Who does it, for the audit log.
     #[schemars(length(min = 1, max = BY_CHARS_MAX))]
     pub by: String,
-    /// How it is known, for the audit log.
+    /// How the outcome is known, for the audit log.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = NOTE_CHARS_MAX))]
     pub note: Option<String>,
-    /// With `never-happened`: an export of the upstream's executions lacks the keys. The gateway holds that
-    /// against each record and today's policy; a record that it does not free has the result `moved-on`.
+    /// With `never-happened`: an export of the upstream's executions lacks the keys. The gateway
+    /// checks that claim against each record and the current policy; a record that it does not free
+    /// has the result `moved-on`.
     // Refused before 0.4.0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub export: Option<ExportRange>,

@@ -177,7 +177,7 @@ pub struct RouteException {
 
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct KeyHistory {
-    /// The key rules of the policy that serves.
+    /// The key rules of the active policy.
     pub serving: serde_json::Map<String, serde_json::Value>,
     /// Those that the store remembers, and that may still matter.
     pub stored: Vec<serde_json::Value>,

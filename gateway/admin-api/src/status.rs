@@ -11,14 +11,14 @@ use crate::values::{Level, SHA256_PATTERN, Time};
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Status {
     pub version: String,
-    /// Tells gateways apart that answer at one address, one after the other.
+    /// Distinguishes gateways that respond at the same address, one after the other.
     // Missing before 0.2.0.
     #[schemars(with = "Process")]
     pub process: Option<Process>,
-    /// Counts up with every set of policies that came to serve.
+    /// Increases each time a set of policies becomes active.
     #[schemars(range(min = 1))]
     pub generation: u64,
-    /// When this generation came to serve.
+    /// When this generation became active.
     pub since: Time,
     pub draining: bool,
     /// Operations that this gateway is executing.
@@ -29,8 +29,8 @@ pub struct Status {
     // Missing before 0.6.0.
     #[serde(default)]
     pub problems: Vec<CurrentProblem>,
-    /// Files with a password or token that cannot be used, misspelled environment variables, and a start
-    /// that may have missed its embedded store.
+    /// Files with a password or token that cannot be used, misspelled environment variables, and a
+    /// startup that may have missed its embedded store.
     // Missing before 0.3.0.
     #[serde(default)]
     pub warnings: Vec<String>,
@@ -67,7 +67,8 @@ pub struct StoreStatus {
     pub ready: bool,
     /// What keeps it from being ready.
     pub problem: Option<String>,
-    /// Set if the start found it empty, long unused, or restored from a backup.
+    /// Set if the gateway found the store at startup to be empty, long unused, or restored from a
+    /// backup.
     pub at_start: Option<String>,
     /// What is dangerous about it, and what it has lost while this gateway ran.
     pub warnings: Vec<String>,
@@ -81,21 +82,21 @@ pub struct RouteWarning {
     /// `other-path`, `guard-removed`, `tenant-ignored`, `body-cut`, `receipts-distrusted`, or `ran-twice-` or
     /// `unused-key-` with a cause.
     pub code: String,
-    /// For people.
+    /// A human-readable description.
     pub detail: String,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Reload {
     pub at: Time,
-    /// Whether it was accepted; if not, the generation before goes on. With `waits_until`, the removal of a
-    /// guard is not in force yet.
+    /// Whether the reload was accepted; if not, the previous generation stays active. With
+    /// `waits_until`, the removal of a guard is not in force yet.
     pub ok: bool,
-    /// The one that serves after it.
+    /// The generation that is active after the reload.
     pub generation: u64,
-    /// Every reason, one a line.
+    /// Every reason, one per line.
     pub error: Option<String>,
-    /// When the guards that a saved change removes stop counting.
+    /// When the guards that a saved change removes stop applying.
     pub waits_until: Option<Time>,
     /// Each is a section of the settings.
     pub needs_restart: Vec<String>,

@@ -6,7 +6,7 @@ use tracing_subscriber::EnvFilter;
 /// What the command line says about the log.
 #[derive(Args, Clone, Copy, Debug)]
 pub struct Log {
-    /// How the log on standard error is written. RUST_LOG sets what is logged (default: info).
+    /// The format of the log on standard error. RUST_LOG sets the log level (default: info).
     #[arg(long, global = true, value_enum, default_value = "text")]
     log_format: LogFormat,
 }

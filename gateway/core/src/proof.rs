@@ -70,12 +70,13 @@ proofs! {
         assumes: "These methods change nothing (RFC 9110, section 9.2.1).",
     }
     Declared "declared" {
-        sees: "The answer has `Idempotency-Status: released`, or a value by which another Oncegate refuses a request or says that it still runs.",
+        sees: "The response has `Idempotency-Status: released`, or a value by which another \
+               Oncegate refuses a request or says that it still runs.",
         assumes: "The header is about this request. A copy from a call that your API made to another Oncegate is recognised by `Idempotency-Hop`. The other gateway finds the same key in a retry.",
     }
     ProxyAnswer "proxy-answer" {
         sees: "The error page of a known proxy, or `Proxy-Status`, says that your API was not reached.",
-        assumes: "The proxy made no earlier try. The proof is not used if the answer shows one.",
+        assumes: "The proxy made no earlier try. The proof is not used if the response shows one.",
     }
     RouteStatus "route-status" {
         sees: "The status is in the route's `settle.release`.",
@@ -86,7 +87,7 @@ proofs! {
         assumes: "Your API uses these statuses as HTTP defines them: to refuse or redirect a request. If not, list them in `settle.store` or `settle.unknown`.",
     }
     RetryAfter "retry-after" {
-        sees: "The status is 408 or 503, and the answer has `Retry-After`.",
+        sees: "The status is 408 or 503, and the response has `Retry-After`.",
         assumes: "Whoever asks for a retry has not started the work.",
     }
     BareStatus "bare-status" {
@@ -98,7 +99,8 @@ proofs! {
         assumes: "Your API uses these statuses as HTTP defines them: to refuse a request by its headers.",
     }
     PaymentDemand "payment-demand" {
-        sees: "The status is 402, the answer has a price of x402 or a challenge of the scheme L402, LSAT or Payment, and the request carried no payment.",
+        sees: "The status is 402, the response has a price of x402 or a challenge of the scheme \
+               L402, LSAT or Payment, and the request carried no payment.",
         assumes: "Your API asks for payment before it starts the work. The demand was not copied from a call that your API made.",
     }
     Precondition "precondition" {
@@ -115,22 +117,29 @@ proofs! {
     }
     Plugin "plugin" {
         sees: "The route's `settle.plugin` says `release`.",
-        assumes: "The plugin reads the answers of your API correctly.",
+        assumes: "The plugin reads the responses of your API correctly.",
     }
     RpcStatus "rpc-status" {
         sees: "gRPC or Connect: before any message, the status is PERMISSION_DENIED, RESOURCE_EXHAUSTED, UNIMPLEMENTED or UNAUTHENTICATED; or UNAVAILABLE with a pushback that asks for a retry.",
-        assumes: "Your API uses these statuses only to refuse a call. A server also says RESOURCE_EXHAUSTED if its answer is over its own size limit. If that can happen, list it in `settle.unknown`.",
+        assumes: "Your API uses these statuses only to refuse a call. A server also says \
+                  RESOURCE_EXHAUSTED if its response is over its own size limit. If that can \
+                  happen, list it in `settle.unknown`.",
     }
     Protocol "protocol" {
         sees: "The route's protocol plugin says `release`: for example to JSON-RPC's \"method not found\", or to MCP's `input_required`.",
         assumes: "The server follows the protocol. An MCP tool asks for input before it changes anything.",
     }
     PersistedQuery "persisted-query" {
-        sees: "A GraphQL request names a persisted document. The server does not know it, or answers 400 without `data`. Or the document is not listed in `mutations`, and the status is not 400, 408 or 5xx.",
-        assumes: "The server answers without `data` only before it executes, as the GraphQL specification requires. A document that is not listed is a query.",
+        sees: "A GraphQL request names a persisted document. The server does not know it, or \
+               returns 400 without `data`. Or the document is not listed in `mutations`, and the \
+               status is not 400, 408 or 5xx.",
+        assumes: "The server responds without `data` only before it executes, as the GraphQL \
+                  specification requires. A document that is not listed is a query.",
     }
     RefusedSignature "refused-signature" {
-        sees: "The scope is the name of a signing key, and a request has another credential than the record. The record's answer is 400, 401 or 403; or it is any 4xx, and for another request. The record is removed.",
+        sees: "The scope is the name of a signing key, and a request has another credential than \
+               the record. The record's response is 400, 401 or 403; or it is any 4xx, and for \
+               another request. The record is removed.",
         assumes: "Your API gives 400, 401 and 403 before it changes anything. The refused request may be a stranger's.",
     }
     UnsettledWebhook "unsettled-webhook" {
@@ -138,7 +147,9 @@ proofs! {
         assumes: "Your receiver can get an event again. The policy says so.",
     }
     Probe "probe" {
-        sees: "The route's `probe` says \"never happened\" about the key that was sent. It was asked at least `probe.after` after the gateway had stopped waiting, under today's policy. It found a key that has succeeded in the same round.",
+        sees: "The route's `probe` says \"never happened\" about the key that was sent. The probe \
+               was sent at least `probe.after` after the gateway had stopped waiting, under the \
+               current policy. In the same round, it found a key that is known to have succeeded.",
         assumes: "No request stays under way for longer than `after`, and the probe's endpoint sees every execution.",
     }
     Operator "operator" {
@@ -146,16 +157,23 @@ proofs! {
         assumes: "The operator has checked the records of your API.",
     }
     Receipt "receipt" {
-        sees: "With `receipts = true`: an attempt was sent with `Idempotency-Receipt`, and has no confirmed answer. The request is sent again with the same receipt.",
+        sees: "With `receipts = true`: an attempt was sent with `Idempotency-Receipt`, and has no \
+               confirmed response. The request is sent again with the same receipt.",
         assumes: "Your API stores the receipt in the transaction of its effect. One success without a confirmation ends this proof for the route.",
     }
     LaterWrite "later-write" {
-        sees: "With `only_consecutive`: a request has the derived key of a finished record. A client was handed that record's answer, and the same caller then sent another write. The record is removed.",
-        assumes: "The answer reached the caller, so the request is a new action. The policy says so.",
+        sees: "With `only_consecutive`: a request has the derived key of a finished record. A \
+               client was handed that record's response, and the same caller then sent another \
+               write. The record is removed.",
+        assumes: "The response reached the caller, so the request is a new action. The policy says \
+                  so.",
     }
     RetentionOver "retention-over" {
-        sees: "With `keep_undelivered`: a request has the derived key of a record that was kept for longer. Its answer was replayed at least `retention` ago. The record is removed.",
-        assumes: "The same as when a record expires: no duplicate comes later than `retention` after the answer.",
+        sees: "With `keep_undelivered`: a request has the derived key of a record that was kept \
+               for longer. Its response was replayed at least `retention` ago. The record is \
+               removed.",
+        assumes: "The same as when a record expires: no duplicate comes later than `retention` \
+                  after the response.",
     }
 }
 

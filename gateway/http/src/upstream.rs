@@ -197,7 +197,7 @@ impl UpstreamClient {
             () = deadline => match in_flight.take() {
                 Some(endpoint) => {
                     endpoint.record_failure();
-                    let why = "no answer in time".to_owned();
+                    let why = "no response in time".to_owned();
                     let lost = CallError::Ambiguous(LossCause::Timeout, why);
                     endpoint.metrics.count_failure(&lost);
                     Err(lost)

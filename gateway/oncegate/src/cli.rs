@@ -64,37 +64,40 @@ enum Command {
     /// After a change that affects keys, edit the policy so that retries still find their records.
     #[command(after_help = overlap::EXAMPLES)]
     Overlap(overlap::Overlap),
-    /// Print an OpenAPI document with the key header, answer headers and refusals of guarded routes.
+    /// Print an OpenAPI document with the key header, response headers and error responses of
+    /// guarded routes.
     #[command(after_help = openapi::EXAMPLES)]
     Openapi(openapi::Openapi),
     /// Print the JSON Schema of policy files, with which editors complete and check them.
     #[command(after_help = schema::EXAMPLES)]
     Schema,
-    /// Show how a request's key comes about, or whether two requests are the same.
+    /// Show how a request's key is derived, or whether two requests are the same.
     #[command(after_help = explain::EXAMPLES)]
     Explain(explain::Explain),
     /// Start a gateway in front of a small payments service, to try things out.
     #[command(after_help = demo::EXAMPLES)]
     Demo(demo::Demo),
-    /// Show what a running gateway serves, and how its store is.
+    /// Show the routes of a running gateway, and the health of its store.
     Status(AdminClient),
-    /// Have a running gateway read its policy files again.
+    /// Hot reload the policy files of a running gateway.
     Reload(status::AuditedCall),
     /// Have a running gateway finish its requests and stop, as SIGTERM does. Returns at once.
     Drain(status::AuditedCall),
-    /// Say whether policies that only watch may be enforced.
+    /// Report whether routes in shadow mode are safe to enforce.
     #[command(after_help = shadow::EXAMPLES)]
     Shadow(shadow::Shadow),
-    /// Look at the records of keys in a running gateway, resolve and forget them, and watch.
+    /// Inspect, resolve and forget the records of keys in a running gateway, and watch its
+    /// requests.
     #[command(after_help = keys::EXAMPLES)]
     Keys(keys::Keys),
     /// Copy or move the records of one store to another.
     #[command(after_help = store::EXAMPLES)]
     Store(store::Store),
-    /// Write down requests of a running gateway, to try plugins with them.
+    /// Record requests at a running gateway, to test plugins with them.
     #[command(after_help = record::EXAMPLES)]
     Record(record::RecordArguments),
-    /// Write a plugin, and look at it as its author: new, dev, check, run, compare, inspect, bench, push.
+    /// Write, test and publish a WebAssembly plugin: new, dev, check, run, compare, inspect, bench,
+    /// push.
     #[command(after_help = oncegate_plugin_author::EXAMPLES)]
     Plugin(oncegate_plugin_author::PluginCommand),
 }

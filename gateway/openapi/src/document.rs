@@ -95,7 +95,7 @@ fn check_version(root: &Cursor<'_>) -> Result<(), SyntaxError> {
         ));
     }
     let (Some(at), Some(version)) = (root.get("openapi")?, root.text_of("openapi")?) else {
-        return Err(root.error("is not an OpenAPI document: it has no member `openapi`"));
+        return Err(root.error("is not an OpenAPI document: it has no field `openapi`"));
     };
     match version.split('.').take(2).collect::<Vec<_>>()[..] {
         ["3", "0" | "1"] => Ok(()),

@@ -20,7 +20,7 @@ use crate::requests::read_requests;
 pub(crate) struct Bench {
     #[command(flatten)]
     plugin: PluginArgs,
-    /// Requests to ask in turn; a small JSON body otherwise.
+    /// Requests to pass to the plugin in turn. The default is a request with a small JSON body.
     #[arg(long, value_name = "REQUESTS")]
     requests: Option<PathBuf>,
     /// How many calls of each kind.

@@ -47,8 +47,8 @@ impl Mistake {
                  as UTF-8"
             }
             Self::Repeated => {
-                "Of a member that is there twice only one counts. Read the body with `body.json`, \
-                 which refuses such a body"
+                "If a field appears twice, only one of its values is used. Read the body with \
+                 `body.json`, which refuses such a body"
             }
         }
     }
@@ -78,8 +78,8 @@ impl fmt::Display for Collision {
         let [one, other] = &self.values;
         write!(
             f,
-            "two different requests are taken for one, so the second is not run: {one} and {other} \
-             at {} of the body. {}.",
+            "two different requests are mistaken for one, so the second is not run: {one} and \
+             {other} at {} of the body. {}.",
             self.at,
             self.mistake.advice()
         )

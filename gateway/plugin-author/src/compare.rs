@@ -28,7 +28,7 @@ pub(crate) struct Compare {
     requests: Vec<PathBuf>,
     #[command(flatten)]
     settings: LoadArgs,
-    /// The configuration of the old version, if it is another; `@FILE` reads it from a file.
+    /// The configuration of the old version, if it differs; `@FILE` reads it from a file.
     #[arg(long, value_name = "JSON")]
     old_config: Option<String>,
     /// Print one JSON object.

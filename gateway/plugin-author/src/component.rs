@@ -32,7 +32,7 @@ pub(crate) struct LoadArgs {
     /// Its configuration as JSON; `@FILE` reads it from a file.
     #[arg(long, value_name = "JSON", default_value = "{}")]
     config: String,
-    /// Time for one request, in milliseconds.
+    /// The time limit for one request, in milliseconds.
     #[arg(long, value_name = "MS", default_value_t = 100)]
     wall_time: u64,
     /// As `wasi = "frozen"` in the policy.

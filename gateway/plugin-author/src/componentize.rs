@@ -27,8 +27,8 @@ pub(crate) struct Componentize {
     /// The component to write.
     #[arg(short, long, value_name = "FILE")]
     output: PathBuf,
-    /// The world it was written for, where the module does not say so itself: `plugin`, `settling`,
-    /// `probing`, `answers` or `protocol`.
+    /// The WIT world that the module was written for, if the module does not declare it: `plugin`,
+    /// `settling`, `probing`, `answers` or `protocol`.
     #[arg(long, default_value = "plugin")]
     world: String,
 }

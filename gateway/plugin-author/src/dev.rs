@@ -32,8 +32,8 @@ use crate::watcher::SourceWatcher;
 
 #[derive(Args)]
 pub(crate) struct Dev {
-    /// The plugin's directory, as `oncegate plugin new` makes it: its README.md has the commands that
-    /// build the component, and `oncegate plugin run COMPONENT REQUESTS` after them.
+    /// The plugin's directory, as `oncegate plugin new` creates it. Its README.md must have the
+    /// commands that build the component, followed by `oncegate plugin run COMPONENT REQUESTS`.
     #[arg(value_name = "DIR", default_value = ".")]
     directory: PathBuf,
     #[command(flatten)]
@@ -106,7 +106,7 @@ impl Dev {
         let (all, took) = (requests.len(), started.elapsed().saturating_sub(built));
         let changed = match previous {
             None => format!("{all} requests"),
-            Some(_) => format!("{changed} of {all} answers changed"),
+            Some(_) => format!("{changed} of {all} results changed"),
         };
         writeln!(out, "{changed}; built in {built:.1?}, loaded and asked in {took:.1?}")?;
         *previous = Some(answers);
@@ -140,7 +140,7 @@ impl Dev {
 
 /// The commands of the README call `oncegate`, which may not be installed yet.
 fn path_with_this_program() -> anyhow::Result<OsString> {
-    let program = env::current_exe().context("this program has no path")?;
+    let program = env::current_exe().context("the path of this binary is unknown")?;
     let own = program.parent().map(Path::to_owned);
     let others = env::var_os("PATH").unwrap_or_default();
     Ok(env::join_paths(own.into_iter().chain(env::split_paths(&others)))?)

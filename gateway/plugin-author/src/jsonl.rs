@@ -128,7 +128,7 @@ pub(crate) fn read(text: &str) -> Result<Vec<RecordedRequest>, Vec<String>> {
     }
     match (problems.is_empty(), requests.is_empty()) {
         (false, _) => Err(problems),
-        (true, true) => Err(vec!["holds no request: one JSON object a line".to_owned()]),
+        (true, true) => Err(vec!["holds no request: one JSON object per line".to_owned()]),
         (true, false) => Ok(requests),
     }
 }
@@ -182,7 +182,7 @@ fn answer(member: &str, parsed: JsonResponse) -> Result<Arc<Answer>, String> {
         return Err(within("status: must be 200 to 599".to_owned()));
     }
     if messages.is_some() && (text.is_some() || body_base64.is_some()) {
-        return Err(within("messages: must not stand beside a body".to_owned()));
+        return Err(within("messages: must not be set together with a body".to_owned()));
     }
     let headers = headers(&lines).map_err(within)?;
     let body = Some(body(text, body_base64).map_err(within)?);
@@ -218,8 +218,9 @@ fn headers(lines: &[(String, String)]) -> Result<HeaderMap, String> {
     for (name, value) in lines {
         let name: HeaderName =
             name.parse().map_err(|_| format!("headers: {name:?} is no header name"))?;
-        let value = HeaderValue::from_str(value)
-            .map_err(|_| format!("headers: the value of {name} is none that HTTP can carry"))?;
+        let value = HeaderValue::from_str(value).map_err(|_| {
+            format!("headers: the value of {name} is not a valid HTTP header value")
+        })?;
         headers.append(name, value);
     }
     Ok(headers)
@@ -227,7 +228,7 @@ fn headers(lines: &[(String, String)]) -> Result<HeaderMap, String> {
 
 fn body(text: Option<String>, encoded: Option<String>) -> Result<Bytes, String> {
     match (text, encoded) {
-        (Some(_), Some(_)) => Err("body_base64: must not stand beside `body`".to_owned()),
+        (Some(_), Some(_)) => Err("body_base64: must not be set together with `body`".to_owned()),
         (Some(text), None) => Ok(text.into()),
         (None, Some(encoded)) => STANDARD
             .decode(encoded)
@@ -263,7 +264,7 @@ mod tests {
             ("{\"url\":\"https://a/\"}", "line 1: url: must begin with `/`"),
             ("{\"url\":\"/\",\"headers\":[[\"a b\",\"\"]]}", "is no header name"),
             ("{\"url\":\"/\",\"headers\":[[\"a\",\"\\n\"]]}", "the value of a"),
-            ("{\"url\":\"/\",\"body\":\"\",\"body_base64\":\"\"}", "must not stand beside"),
+            ("{\"url\":\"/\",\"body\":\"\",\"body_base64\":\"\"}", "must not be set together"),
             ("{\"url\":\"/\",\"body_base64\":\"?\"}", "must be base64"),
             ("{\"url\":\"/\",\"heders\":[]}", "unknown field"),
             ("{\"url\":\"/\",\"answer\":{\"status\":99}}", "line 1: answer.status: must be"),

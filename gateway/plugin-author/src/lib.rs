@@ -46,36 +46,37 @@ pub use progress::with_progress;
 pub const EXAMPLES: &str = "\
 Examples:
   oncegate plugin new --lang go order-key
-      A plugin to begin from, with a policy; prints what builds and tries it. Languages: rust, go,
+      Creates a plugin with a policy, and prints how to build and run it. Languages: rust, go,
       typescript, javascript, python, kotlin, c, cpp, zig, assemblyscript.
   oncegate plugin dev order-key
-      Builds it with the commands of its README.md, and asks it about requests.jsonl: again each time you
+      Builds it with the commands of its README.md, and runs it on requests.jsonl, each time you
       save a file. Shows which keys, fingerprints and refusals have changed. Ctrl-C ends it.
   oncegate plugin inspect my.wasm
       Size, digest, what it imports and exports. Nothing is run.
   oncegate plugin check my.wasm --config '{\"header\":\"X-Order\"}'
       Everything that loading it would check: imports, interface, configuration, limits, and that
-      two fresh instances agree. Exit code 2 with the rule, the number and the way out. It also changes
+      two fresh instances agree. Exit code 2 comes with the broken rule and how to fix it. It also changes
       sample requests, one thing at a time, and prints the changes that make no difference to the plugin.
       Add requests.jsonl to try that with your own requests.
   oncegate plugin run my.wasm requests.jsonl
       What it decides about each request, and what the key is made from. A line is one request:
       {\"method\":\"POST\",\"url\":\"/v1/orders?x=1\",\"headers\":[[\"X-Order\",\"17\"]],\"body\":\"{}\"}
       With \"answer\":{\"status\":402} it also shows what `settle`, `interpret` and `adapt` make of that
-      answer, and with \"refusal\":{\"status\":409,\"code\":\"in-progress\"} what `refuse` writes.
+      response, and with \"refusal\":{\"status\":409,\"code\":\"in-progress\"} what `refuse` writes.
       With --policy policy.toml it shows the retention that the request's route applies.
   oncegate plugin compare order-key.wasm order-key-2.wasm requests.jsonl
-      Whether a new version makes the same keys, and what else is another. If all records are found,
+      Whether a new version makes the same keys, and what else differs. If all records are found,
       it prints the lines with which a policy replaces the old version. Exit code 1 if not.
   oncegate plugin bench builtin:fingerprint --config '{\"parts\":[\"body-json\"]}'
       How long loading and a call on a fresh instance take here. Machines are noisy: compare two
-      plugins in one sitting, not two sittings.
+      plugins only if you measured them one right after the other.
   oncegate plugin push order-key.wasm oci://ghcr.io/acme/order-key:1.0.0
       Checks it, publishes it in a registry, and prints the line for the policy.
 
 A component is a file, `builtin:NAME`, or `oci://REGISTRY/REPOSITORY@sha256:DIGEST`.";
 
-/// Write a plugin, and look at it as its author: new, dev, check, run, compare, inspect, bench, push.
+/// Write, test and publish a WebAssembly plugin: new, dev, check, run, compare, inspect, bench,
+/// push.
 #[derive(Args)]
 pub struct PluginCommand {
     #[command(subcommand)]
@@ -84,7 +85,7 @@ pub struct PluginCommand {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Write a plugin to begin from, and print the commands that build, test and run it.
+    /// Create a plugin from a template, and print the commands that build, test and run it.
     New(new::New),
     /// Make a component from the module that a compiler made.
     Componentize(componentize::Componentize),
@@ -94,11 +95,11 @@ enum Command {
     Check(check::Check),
     /// Show what the plugin decides about requests.
     Run(run::Run),
-    /// Show whether a new version makes the same keys, and what else is another.
+    /// Show whether a new version makes the same keys, and what else differs.
     Compare(compare::Compare),
-    /// Build, check and ask the plugin each time you save a file, and show what has changed.
+    /// Build, check and run the plugin each time you save a file, and show what has changed.
     Dev(dev::Dev),
-    /// Measure loading and calls.
+    /// Measure how long the plugin takes to load and to run.
     Bench(bench::Bench),
     /// Check a component, publish it in an OCI registry, and print the line for the policy.
     Push(push::Push),

@@ -25,8 +25,8 @@ pub(crate) struct New {
     /// The language to write it in.
     #[arg(long, value_enum)]
     lang: Language,
-    /// A plugin that says what the answers of your API mean, and asks it about lost ones, instead of one
-    /// that finds keys. For go and c.
+    /// Create a plugin that interprets the responses of your API and probes it about lost ones,
+    /// instead of a plugin that finds keys. For go and c.
     #[arg(long)]
     answers: bool,
     /// Where to put it: a directory that does not exist, or is empty.

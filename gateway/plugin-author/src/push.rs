@@ -20,7 +20,7 @@ pub(crate) struct Push {
     /// Where to publish it: oci://REGISTRY/REPOSITORY, optionally with :TAG. Credentials come from the
     /// Docker configuration, as after `docker login`.
     address: String,
-    /// A PEM file with certificates to trust besides the machine's.
+    /// A PEM file with certificates to trust in addition to the system's.
     #[arg(long, value_name = "FILE")]
     ca_file: Option<PathBuf>,
     /// Reach the registry without TLS.

@@ -21,7 +21,7 @@ const UNCAPPED: &str = " (at most `retention_max` of the route, by default 1day;
 pub(crate) struct Run {
     #[command(flatten)]
     plugin: PluginArgs,
-    /// Files of requests, one JSON object a line; `-` is standard input. A file that ends in
+    /// Files of requests, one JSON object per line; `-` is standard input. A file that ends in
     /// `.http` holds one captured request as an HTTP/1.1 message.
     #[arg(required = true, value_name = "REQUESTS")]
     requests: Vec<PathBuf>,

@@ -161,7 +161,7 @@ fn panic_message(failed: JoinError) -> String {
         }
     });
     let message = message.unwrap_or_default();
-    one_line(format!("the compiler gave up: {}", message.lines().next().unwrap_or_default()), 200)
+    one_line(format!("the compiler failed: {}", message.lines().next().unwrap_or_default()), 200)
 }
 
 /// Whether a task is about to compile into the entry, or its component is in use.

@@ -95,7 +95,8 @@ impl CacheDirectory {
         count(&self.rejected);
         tracing::error!(
             file = %path.display(),
-            "a file of the plugin cache is not what this gateway wrote: not used, compiled anew"
+            "a file in the plugin cache was not written by this gateway: it is ignored, and the \
+             plugin is compiled again"
         );
         None
     }

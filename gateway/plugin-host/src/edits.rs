@@ -106,7 +106,7 @@ fn json_span(answer: &Answer, pointer: &str) -> Result<Option<Span>, DeriveError
         Ok(span) => Ok(span),
         Err(JsonError::NotJson) => Ok(None),
         Err(JsonError::DuplicateName) => {
-            invalid_output("the pointer of `set-json` names a member that the message has twice")
+            invalid_output("the pointer of `set-json` names a field that the message has twice")
         }
         Err(JsonError::TooDeep) => invalid_output("the pointer of `set-json` has too many steps"),
     }

@@ -166,11 +166,11 @@ pub enum DeriveError {
     #[error("the plugin's exports are not those of the interface: {0}")]
     WrongInterface(String),
     /// Its output breaks the named rule.
-    #[error("the plugin's answer is not usable: {0}")]
+    #[error("the plugin's result is not usable: {0}")]
     InvalidOutput(String),
     /// The client's key is invalid. [`Plugin::derive`](crate::Plugin::derive) turns this into a
     /// refusal.
-    #[error("the plugin's answer is not usable: {0}")]
+    #[error("the plugin's result is not usable: {0}")]
     BadKey(KeyError),
     /// The plugin returned an error.
     #[error("the plugin reports: {0}")]
@@ -241,7 +241,9 @@ pub(crate) enum Abort {
     Timeout,
     #[error("too many calls of host functions")]
     TooManyHostCalls,
-    #[error("it called a function of the request or the answer, which it is not asked about now")]
+    #[error(
+        "it called a function of the request or the response, which is not available in this call"
+    )]
     WrongPhase,
     #[error("it asked for the principal, and its manifest does not declare `needs.principal`")]
     NotDeclared,

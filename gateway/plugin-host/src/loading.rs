@@ -46,7 +46,7 @@ impl Loader {
             result => result,
         }
         .map_err(|error| {
-            error.unwrap_or_else(|| LoadError::Compile("its loading broke off".into()))
+            error.unwrap_or_else(|| LoadError::Compile("loading it was interrupted".into()))
         })
     }
 

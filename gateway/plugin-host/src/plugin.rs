@@ -322,7 +322,7 @@ impl Plugin {
         match instance.configure().await? {
             Ok(manifest) if manifest == self.manifest => Ok(()),
             Ok(_) | Err(_) => {
-                let rule = "`configure` does not answer as it did when the plugin was loaded";
+                let rule = "`configure` returns a different result than when the plugin was loaded";
                 Err(DeriveError::InvalidOutput(rule.into()))
             }
         }
@@ -388,7 +388,7 @@ impl Plugin {
         if self.probes() {
             let question = &samples::question();
             samples::check_agreement(
-                "a question about a key",
+                "a probe for a key",
                 self.ask(question).await,
                 checker.ask(question).await,
             )?;

@@ -98,15 +98,15 @@ pub(crate) fn accept(
     let method = match method.as_str() {
         "GET" => Method::GET,
         "HEAD" => Method::HEAD,
-        _ => return invalid_output("a question is a GET or a HEAD, which change nothing"),
+        _ => return invalid_output("a probe is a GET or a HEAD, which change nothing"),
     };
     // The parser would silently drop a fragment.
     let is_valid = path.starts_with('/') && !path.contains('#') && path.len() <= PATH_BYTES_MAX;
     let Some(path) = is_valid.then(|| path.parse().ok()).flatten() else {
-        return invalid_output("the path of a question begins with / and is percent-encoded");
+        return invalid_output("the path of a probe begins with / and is percent-encoded");
     };
     if headers.len() > HEADERS_MAX {
-        return invalid_output(format!("a question has at most {HEADERS_MAX} headers"));
+        return invalid_output(format!("a probe has at most {HEADERS_MAX} headers"));
     }
     let mut accepted = HeaderMap::new();
     for (name, value) in headers {
@@ -114,7 +114,7 @@ pub(crate) fn accept(
         let Some((header, value)) = parsed.filter(|(name, _)| !FORBIDDEN_HEADERS.contains(name))
         else {
             return invalid_output(format!(
-                "a question may not have the header {name:?}, or not so"
+                "a probe may not have the header {name:?}, or not with this value"
             ));
         };
         accepted.append(header, value);

@@ -277,9 +277,7 @@ impl Request {
                 }
                 _ => "The body cannot be read as JSON.",
             }),
-            Some(JsonError::DuplicateName) => {
-                Some("An object in the JSON body has a member twice.")
-            }
+            Some(JsonError::DuplicateName) => Some("An object in the JSON body has a field twice."),
             Some(JsonError::TooDeep) => Some("The JSON body is nested too deeply."),
             None => is_no_form.then_some("The body cannot be read as a form."),
         }

@@ -63,10 +63,10 @@ pub(crate) fn answers() -> Vec<(&'static str, Arc<Answer>)> {
         Arc::new(Answer { status, headers, body, ..Answer::default() })
     };
     vec![
-        ("an answer 200 of JSON", answer(200, "application/json", Some(r#"{"status":"done"}"#))),
-        ("an answer 404 without a body", answer(404, "text/plain", Some(""))),
-        ("an answer 500 that is not JSON", answer(500, "application/json", Some("<html>"))),
-        ("an answer 200 too large to be kept", answer(200, "text/plain", None)),
+        ("a 200 response with JSON", answer(200, "application/json", Some(r#"{"status":"done"}"#))),
+        ("a 404 response without a body", answer(404, "text/plain", Some(""))),
+        ("a 500 response that is not JSON", answer(500, "application/json", Some("<html>"))),
+        ("a 200 response that is too large to be kept", answer(200, "text/plain", None)),
     ]
 }
 

@@ -76,7 +76,7 @@ impl<'a> SnapshotBuilder<'a> {
             .map_err(failed)?
             .is_ok_and(|manifest| manifest == *self.manifest)
         {
-            return Err("`configure` does not answer as it did before".into());
+            return Err("`configure` returns a different result than before".into());
         }
         instance.renew(&self.runtime.limits);
         let mut state = StateReader { instance, failed: None };

@@ -41,14 +41,15 @@ impl Warning {
         match self {
             Self::BodyNotDeclared => {
                 "it asks for the body, but `configure` does not declare `needs.body`, so every \
-                 function of `body` answers `not-buffered`; add `body` to `needs` in the manifest"
+                 function of `body` returns `not-buffered`; add `body` to `needs` in the manifest"
             }
             Self::BadPointer(_) => {
                 "it uses a text that is not a JSON pointer, and finds nothing; a pointer is empty or \
                  begins with `/`, such as `/order/id`"
             }
             Self::RetentionCut { .. } => {
-                "it asks for a longer retention than `retention_max` of the route, which counts"
+                "it asks for a longer retention than `retention_max` of the route, so that limit \
+                 applies"
             }
         }
     }

@@ -132,7 +132,10 @@ fn call(
             Val::Option(None)
         }
         _ => {
-            tracing::debug!(function, "a plugin calls for what frozen WASI has not");
+            tracing::debug!(
+                function,
+                "a plugin calls a function that frozen WASI does not provide"
+            );
             return Err(Abort::UnsupportedWasi.into());
         }
     }))

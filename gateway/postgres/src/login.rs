@@ -69,7 +69,7 @@ pub async fn open(database: &Database, server: &Server) -> anyhow::Result<Opened
         failures.push(match opened {
             Ok(Ok(opened)) => return Ok(opened),
             Ok(Err(error)) => tls::with_advice(database, describe(error)),
-            Err(_elapsed) => "the database did not answer in time".to_owned(),
+            Err(_elapsed) => "the database did not respond in time".to_owned(),
         });
     }
     failures.dedup();

@@ -120,7 +120,7 @@ async fn ask_helper(name: &str, server: &str) -> Result<Option<Credentials>, Str
     let program = format!("docker-credential-{name}");
     let failed = |why: String| format!("the credential helper {} {why}", quoted(&program));
     if name.contains('/') {
-        return Err(failed("must be a program on the PATH".to_owned()));
+        return Err(failed("must be an executable on the PATH".to_owned()));
     }
     let server = if DOCKER_HUB.contains(&server) { DOCKER_HUB_LOGIN } else { server };
     let running = async {

@@ -179,7 +179,7 @@ fn refusal(server: &str, status: StatusCode, body: &[u8], has_credentials: Optio
         }
         (false, _) => "",
     };
-    Error::temporary(format!("{server} answered {status}{code}{hint}"))
+    Error::temporary(format!("{server} responded with {status}{code}{hint}"))
 }
 
 pub(crate) fn timed_out(timeout: Duration) -> Error {

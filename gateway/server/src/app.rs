@@ -198,9 +198,9 @@ fn check_take_over(gateway: &Gateway, address: SocketAddr) -> anyhow::Result<()>
     let health = gateway.store.health();
     anyhow::ensure!(
         health.ready || !sockets::is_in_use(address),
-        "listener.address: the gateway that serves at {address} goes on, because this one cannot use its \
-         store: {}",
-        health.problem.as_deref().unwrap_or("no answer yet")
+        "listener.address: the gateway that serves at {address} keeps running, because this one \
+         cannot use its store: {}",
+        health.problem.as_deref().unwrap_or("no response yet")
     );
     Ok(())
 }

@@ -234,7 +234,7 @@ impl EmbeddedStore {
             Err(_) => Err(Error::new(
                 ErrorKind::TimedOut,
                 Certainty::MaybeApplied,
-                format!("no answer from the store's disk within {:?}", self.timeout),
+                format!("no response from the store's disk within {:?}", self.timeout),
             )),
         }
     }
@@ -258,7 +258,7 @@ impl EmbeddedStore {
 
     /// The error for a call that the writer dropped, because it ended or panicked.
     fn writer_gone(&self) -> Error {
-        let message = "the store's writer ended before it answered";
+        let message = "the store's writer ended before it responded";
         Error::new(ErrorKind::Unavailable, Certainty::MaybeApplied, message)
     }
 
@@ -426,7 +426,7 @@ impl Store for EmbeddedStore {
     fn health(&self) -> Health {
         match &*self.status.borrow() {
             Status::Open if self.busy.running_for() > self.timeout => Health::bad(format!(
-                "the store at {} hangs: its disk has been at one batch for more than {:?}",
+                "the store at {} hangs: one write to its disk has been running for more than {:?}",
                 self.path.display(),
                 self.timeout
             )),

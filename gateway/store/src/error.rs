@@ -48,7 +48,7 @@ pub struct Error {
 impl Error {
     /// The cursor of a listing is not valid for this store.
     pub(crate) fn invalid_cursor() -> Self {
-        let message = "the listing cannot go on from there";
+        let message = "the listing cannot continue from there";
         Self::new(ErrorKind::Misconfigured, Certainty::NotApplied, message)
     }
 

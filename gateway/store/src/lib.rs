@@ -167,7 +167,7 @@ pub trait Store: Send + Sync + 'static {
         _status: u16,
         _digests: Vec<u8>,
     ) -> StoreFuture<'a, bool> {
-        Box::pin(std::future::ready(Err(unsupported("erase an answer"))))
+        Box::pin(std::future::ready(Err(unsupported("erase a response"))))
     }
 
     /// Marks a reservation as sent, before the first byte is written (two-phase routes).

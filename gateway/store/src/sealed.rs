@@ -159,7 +159,7 @@ impl SealedStore {
         match (is_sealed(&answer) && !is_compressed, self.options.unsealed) {
             (true, _) => envelope::open(&self.ring, id, kind, &answer).map_err(OpenError),
             (false, UnsealedPolicy::Accept) if is_compressed => compression::decompress(&answer)
-                .ok_or_else(|| OpenError("its compressed answer is damaged".to_owned())),
+                .ok_or_else(|| OpenError("its compressed response is damaged".to_owned())),
             (false, UnsealedPolicy::Accept) => Ok(answer),
             (false, UnsealedPolicy::Refuse) => Err(not_sealed()),
         }

@@ -90,7 +90,7 @@ async fn a_refusal_says_why_the_body_gave_no_key() {
         for (body, cause) in [
             (r#"{"order":NaN}"#, "The body cannot be read as JSON."),
             ("\u{feff}{}", ""),
-            (r#"{"order":1,"order":2}"#, "An object in the JSON body has a member twice."),
+            (r#"{"order":1,"order":2}"#, "An object in the JSON body has a field twice."),
             ("order=1", "The body cannot be read as JSON."),
         ] {
             let problem = gateway.send(order(body)).await.has_code(400, "key-missing");

@@ -156,7 +156,7 @@ async fn without_memory_a_success_is_passed_on_with_a_warning_and_a_failure_is_s
     for answer in waiting {
         assert_eq!(answer.await.expect("the client lives").body.len(), ANSWER);
     }
-    world.gateway.until_logged("an answer is passed on, and will not be stored").await;
+    world.gateway.until_logged("a response is passed on, and will not be stored").await;
     drop(unread);
     let retry = async |key| {
         let admitted = async || Some(world.pay(key).await).filter(|answer| answer.status != 503);

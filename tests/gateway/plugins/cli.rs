@@ -25,7 +25,7 @@ fn check_warns_when_two_orders_get_one_key() {
     let component = component.display().to_string();
     let (printed, warnings) = check(&component, r#"{"behaviour":"round"}"#, &[]);
     assert!(printed.contains("values   4 of 24 "), "{printed}");
-    for part in ["taken for one", " at /items/0/", "`json-pointer`"] {
+    for part in ["mistaken for one", " at /items/0/", "`json-pointer`"] {
         assert!(warnings.contains(part), "{part}: {warnings}");
     }
     assert_eq!(warnings.lines().count(), 1, "{warnings}");

@@ -230,7 +230,7 @@ fn check_says_in_a_few_lines_what_the_next_edition_would_change() {
 
     std::fs::write(directory.path().join("b.toml"), "edition = 2").expect("written");
     let (notes, same) = check();
-    assert!(notes.len() == 1 && notes[0].contains("counts for the whole policy"), "{notes:?}");
+    assert!(notes.len() == 1 && notes[0].contains("applies to the whole policy"), "{notes:?}");
     assert_eq!(rest, same, "the table, with its epochs");
 }
 

@@ -156,7 +156,7 @@ fn explain_compares_two_requests_and_names_what_differs() {
 
     let reordered = compare(&write("reordered.http", "k-1", r#"{ "b": 2, "a": 1 }"#));
     assert!(
-        reordered.contains("match: the second would be answered from the first"),
+        reordered.contains("match: the second would get the response of the first"),
         "{reordered}"
     );
     let other_body = compare(&write("other.http", "\"k-1\"", r#"{"a":1,"b":3}"#));

@@ -363,5 +363,5 @@ async fn an_upgrade_never_keeps_a_gateway_from_starting() {
     assert_ne!(rules, older);
     store.cli(&["SET", &name, &older]);
     let gateway = Gateway::start(&store, scoped_by(&upstream, "X-Tenant")).await;
-    gateway.until_logged("makes some keys or fingerprints another way").await;
+    gateway.until_logged("makes some keys or fingerprints differently").await;
 }

@@ -190,7 +190,7 @@ async fn only_text_or_a_whole_number_in_the_json_names_a_user() {
         assert_eq!(gateway.send(order("Bearer t")).await.status, expected, "{status} {body}");
     }
     assert_eq!(api.runs(), 1);
-    gateway.until_logged("answered 301").await;
+    gateway.until_logged("responded with 301").await;
     assert!(gateway.log().contains("at /user/id") && !gateway.log().contains("private"));
 }
 

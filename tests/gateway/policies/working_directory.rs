@@ -104,7 +104,7 @@ async fn a_policy_that_was_started_in_its_folder_finds_its_records_from_anywhere
         let check = format!("check --config ../{policies} --against store");
         let checked = oncegate_in(&machine.folder("elsewhere"), &check);
         assert!(
-            checked.code == Some(0) && checked.out.contains("a start forgets no key"),
+            checked.code == Some(0) && checked.out.contains("this policy loses no keys"),
             "{checked:?}"
         );
         assert_eq!(machine.pay(policies, "elsewhere").await, NONE);
@@ -149,7 +149,7 @@ async fn a_new_store_is_named_if_nothing_can_be_written_beside_the_policy() {
     machine.init("policies", "--api json");
     // Unlike permissions, this stops root too.
     machine.folder("policies/.oncegate.last-store");
-    assert!(machine.pay("policies", "state").await.contains("has created the empty store"));
+    assert!(machine.pay("policies", "state").await.contains("created the empty store"));
     assert_eq!(machine.pay("policies", "state").await, NONE);
 }
 

@@ -89,7 +89,10 @@ async fn a_gateway_that_cannot_serve_takes_nothing_over() {
     let process = old.process().to_string();
     let new = Launch::on_url(&url, policy).argument("--replace").argument(&process);
     let refusal = new.refused().await;
-    assert!(refusal.log.contains("goes on, because this one cannot use its store"), "{refusal:?}");
+    assert!(
+        refusal.log.contains("keeps running, because this one cannot use its store"),
+        "{refusal:?}"
+    );
     assert!(old.is_ready().await);
     old.send(payment(KEY)).await.is_fresh(201);
 }

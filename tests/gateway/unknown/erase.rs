@@ -214,7 +214,7 @@ case!(on redis because "it uses commands of Redis",
         let labelled = shop.gateway.send(pay(BOB, "paid")).await;
         let by_scope = erase(&shop, &["--scope", ANA]);
         assert_incomplete(&by_scope, "erased: 1 answers, 0 kept keys");
-        assert_incomplete(&by_scope, "Answers without a label: 300.");
+        assert_incomplete(&by_scope, "Responses without a label: 300.");
         let copy = format!("{:064x}", 7);
         assert_refused(&erase(&shop, &["--like", &copy]), "must be a record with a label");
         let has_answer = || shop.store.cli(&["GET", &format!("test:{{{copy}}}")]).contains("canary");

@@ -109,14 +109,14 @@ case!(on all,
         let identity = gateway.the_unknown_key().await;
         let resolved = keys(gateway, "resolve", &[&identity, "completed", "--by", "ana"]);
         assert_eq!(resolved.code, Some(0), "{resolved:?}");
-        assert!(resolved.out.contains("the answer not kept"), "{resolved:?}");
+        assert!(resolved.out.contains("without a stored response"), "{resolved:?}");
         let retry = gateway.send(payment(KEY)).await;
         retry.is_problem(409, "answer-not-kept", "never");
-        assert!(retry.text().contains("its answer was lost"), "{retry:?}");
+        assert!(retry.text().contains("its response was lost"), "{retry:?}");
         assert_eq!(upstream.runs(), 1);
         let shown = keys(gateway, "get", &[&identity]);
         assert!(shown.out.contains("reason       resolved"), "{shown:?}");
-        assert!(shown.out.contains("answer       not known"), "{shown:?}");
+        assert!(shown.out.contains("response     not known"), "{shown:?}");
     }
 );
 

@@ -59,7 +59,7 @@ async fn a_probe_that_gets_404_for_every_key_is_not_trusted() {
     world.send(payment("\"earlier\"").header("Host", "wrong.example")).await.is_fresh(201);
     lose_an_answer(&world, "wrong.example").await;
     world.send(payment(KEY).header("Host", "wrong.example")).await.is_unknown();
-    world.gateway.until_logged("the probe is not believed").await;
+    world.gateway.until_logged("the probe is not trusted").await;
     let unreliable = [("result", "unreliable")];
     assert_eq!(world.gateway.metrics().await.sum("oncegate_probes_total", &unreliable), 1);
     assert_eq!(hosts(&world.upstream, PAYMENTS).len(), 2, "nothing ran again");

@@ -32,7 +32,8 @@ fn check_warns_that_410_disables_the_endpoint() {
         let change = |route: Route| route.set("after_retention", after);
         let policy =
             webhook_policy("http://127.0.0.1:9", "{ style = \"standard\" }", change).to_string();
-        check_policy(&policy, "webhooks.toml").contains("route[0].after_retention: answers a late")
+        check_policy(&policy, "webhooks.toml")
+            .contains("route[0].after_retention: responds to a late")
     };
     assert!(warned("{ refuse_for = \"7d\" }"));
     assert!(!warned("{ refuse_for = \"7d\", status = 409 }"));

@@ -141,7 +141,7 @@ async fn serve_stream(
         Ok(_) if is_head_only => drop(body),
         Ok(mut stream) => send_body(body, &mut stream, write_timeout).await,
         Err(error) => {
-            tracing::debug!(%error, "an answer could not be sent");
+            tracing::debug!(%error, "a response could not be sent");
             return respond.send_reset(Reason::INTERNAL_ERROR);
         }
     }

@@ -212,7 +212,7 @@ impl Endpoint {
         found.unwrap_or_else(|_elapsed| {
             self.metrics.count_connect(None);
             let cause = match self.requests.available_permits() {
-                0 => format!("{} has all the requests that it may have", self.config),
+                0 => format!("{} has reached its limit of concurrent requests", self.config),
                 _ => format!("no connection to {} in time", self.config),
             };
             Err(ConnectError { why: Unreachable::ConnectTimeout, cause })

@@ -36,7 +36,7 @@ pub enum CallError {
 impl CallError {
     /// The error for a 101 response to a request that asked for no upgrade.
     pub fn switched() -> Self {
-        let cause = "it switched to a protocol that nobody asked for".to_owned();
+        let cause = "it switched to a protocol that was not requested".to_owned();
         Self::Ambiguous(LossCause::BrokenAnswer, cause)
     }
 }

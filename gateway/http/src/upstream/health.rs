@@ -22,7 +22,7 @@ pub(super) fn start_checks(endpoint: &Arc<Endpoint>, check: HealthCheck) {
         loop {
             let Some(endpoint) = endpoint.upgrade() else { return };
             let result = timeout(check.timeout, check_once(&endpoint, &check.path)).await;
-            let result = result.unwrap_or_else(|_elapsed| Err("no answer in time".to_owned()));
+            let result = result.unwrap_or_else(|_elapsed| Err("no response in time".to_owned()));
             let health = &endpoint.health;
             contradictions =
                 if result.is_ok() == health.is_healthy() { 0 } else { contradictions + 1 };

@@ -38,15 +38,16 @@ const RESPONSE_BYTES_MAX: usize = 16 << 20;
 /// Where the admin API is.
 #[derive(Args)]
 pub(super) struct AdminClient {
-    /// Take address and token of the admin API from these policies, which may be broken.
+    /// Read the address and token of the admin API from these policy files, even if they have other
+    /// errors.
     #[arg(long, value_name = "PATH")]
     config: Option<PathBuf>,
     /// The address of the admin API, as host:port or http://host:port. Without it and without
     /// --config: ONCEGATE_ADMIN__ADDRESS, or 127.0.0.1:9900.
     #[arg(long, value_name = "ADDRESS")]
     admin: Option<String>,
-    /// A file with the admin token; ONCEGATE_ADMIN__TOKEN or ONCEGATE_ADMIN__TOKEN_FILE is used without
-    /// it.
+    /// A file with the admin token. The default is ONCEGATE_ADMIN__TOKEN or
+    /// ONCEGATE_ADMIN__TOKEN_FILE.
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
     /// Print the admin API's JSON.
@@ -182,7 +183,7 @@ impl AdminClient {
         match status.is_success() {
             // The error of `serde` would name a Rust type.
             true => serde_json::from_value(value).map_err(|_| {
-                Failure::Failed(anyhow::anyhow!("the answer is not that of an admin API"))
+                Failure::Failed(anyhow::anyhow!("the response is not that of an admin API"))
             }),
             false => Err(failure_of(status, &value)),
         }
@@ -239,7 +240,7 @@ async fn with_timeout<T>(
 ) -> anyhow::Result<T> {
     let result = tokio::time::timeout(TIMEOUT, work).await;
     result
-        .context("no answer in time")
+        .context("no response in time")
         .flatten()
         .with_context(|| format!("the admin API at {authority}"))
 }
@@ -253,7 +254,7 @@ async fn read(response: Response<Incoming>) -> anyhow::Result<(StatusCode, Value
 
 fn failure_of(status: StatusCode, body: &Value) -> Failure {
     let Problem { title, detail, errors, .. } = Problem::deserialize(body).unwrap_or_default();
-    let title = if title.is_empty() { "the admin API said no" } else { &title };
+    let title = if title.is_empty() { "the admin API refused the request" } else { &title };
     let text = format!("{title} ({}). {detail}", status.as_u16());
     let text = text.trim_end().to_owned();
     match status {

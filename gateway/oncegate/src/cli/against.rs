@@ -121,7 +121,7 @@ async fn compare_with_store(
     for note in epoch::with_advice(review, &epoch::overlap_command(new, STORE)).accepted()? {
         writeln!(out, "warning: {note}")?;
     }
-    writeln!(out, "  a start forgets no key unseen")?;
+    writeln!(out, "  a gateway that starts with this policy loses no keys without a warning")?;
     Ok(())
 }
 
@@ -147,10 +147,10 @@ async fn fetch(url: &str, settings: &Settings) -> anyhow::Result<Vec<u8>> {
         connection.abort();
         let body = body.map_err(|error| anyhow::anyhow!("{error}"))?.to_bytes();
         if !status.is_success() {
-            bail!("it answered {status}");
+            bail!("it responded with {status}");
         }
         anyhow::Ok(body.to_vec())
     };
     let result = tokio::time::timeout(TIMEOUT, exchange).await;
-    result.context("no answer in time").flatten().with_context(|| format!("--against {url}"))
+    result.context("no response in time").flatten().with_context(|| format!("--against {url}"))
 }

@@ -25,12 +25,12 @@ Examples:
       Print the route table, or every error with its file and field (exit code 2).
   oncegate check --config new/ --against old/
   oncegate check --config new/ --against http://127.0.0.1:9900/status
-      Say what the new policies change in how requests find their records. What a reload
+      Show how the new policies change the way requests find their records. What a reload
       would refuse is an error here too.
   oncegate check --config new/ --against store
-      The same with what their store remembers, as every start does: before a roll-out, say.
+      Compare with the policy history in the store, as every startup does. Use it before a rollout.
   oncegate check --config policies/ --openapi openapi.yaml
-      Also warn of writing operations that no guarded route covers, and of routes that match
+      Also warn of write operations that no guarded route covers, and of routes that match
       no operation.";
 
 #[derive(Args)]
@@ -38,8 +38,8 @@ pub(super) struct Check {
     /// A policy file (TOML or YAML), or a directory of them.
     #[arg(long, value_name = "PATH", default_value = DEFAULT_FILE)]
     config: PathBuf,
-    /// What serves now: policies, a saved /status (*.json), the URL of an admin listener, or `store`
-    /// for what the store of the new policies remembers.
+    /// The policy that is in use now, to compare with: policy files, a saved /status (*.json), the
+    /// URL of an admin listener, or `store` for the policy history in the new policy's store.
     #[arg(long, value_name = "PATH|URL|store")]
     against: Option<String>,
     /// An OpenAPI document (3.0 or 3.1, JSON or YAML) to compare the routes with.
@@ -145,7 +145,8 @@ fn edition_notes(editions: &Editions) -> Vec<String> {
         notes.push("edition 2 would change nothing in this policy".to_owned());
     } else if *files_without > 0 {
         notes.push(format!(
-            "edition {chosen} counts for the whole policy, also for the files that do not name it ({files_without})"
+            "edition {chosen} applies to the whole policy, also for the files that do not name it \
+             ({files_without})"
         ));
     }
     notes

@@ -23,7 +23,7 @@ pub(super) const EXAMPLES: &str = "\
 Examples:
   oncegate demo
       Listens on 127.0.0.1:8080 and prints five curl commands: a charge, its replay, a reused
-      key that is refused, a stream that is cut and joined, and an order that gets its answer
+      key that is refused, a stream that is cut and joined, and an order that gets its response
       although the service cuts the connection. Ctrl-C drains.
   oncegate demo --listen 127.0.0.1:0 --dir /tmp/demo
       Another address, another directory for its policy file and data.
@@ -46,7 +46,7 @@ pub(super) struct Demo {
     /// Where the policy file and the store's data go.
     #[arg(long, value_name = "DIR", default_value = "data/demo")]
     dir: PathBuf,
-    /// Start the payments service alone, at this address.
+    /// Start only the payments service, at this address.
     #[arg(long, value_name = "ADDRESS", conflicts_with_all = ["listen", "dir"])]
     payments_only: Option<String>,
 }
@@ -81,7 +81,7 @@ fn lock_directory(directory: &Path) -> anyhow::Result<File> {
     match lock.try_lock() {
         Ok(()) => Ok(lock),
         Err(TryLockError::WouldBlock) => anyhow::bail!(
-            "another demo runs in {}: end it with Ctrl-C, or name another folder with --dir",
+            "another demo runs in {}: end it with Ctrl-C, or name another directory with --dir",
             directory.display()
         ),
         Err(TryLockError::Error(error)) => Err(error).with_context(unusable),
@@ -125,7 +125,7 @@ fn print_commands(
     writeln!(out, "  # 1. a charge\n  {}\n", charge(500))?;
     writeln!(
         out,
-        "  # 2. the same again: the first answer, and no second charge\n  {}\n",
+        "  # 2. the same again: the first response, and no second charge\n  {}\n",
         charge(500)
     )?;
     writeln!(out, "  # 3. the same key for something else: refused\n  {}\n", charge(900))?;
@@ -136,11 +136,12 @@ fn print_commands(
     )?;
     writeln!(
         out,
-        "  # 5. the service stores an order with its receipt, and cuts the connection. The gateway sends\n  \
-         #    the request again, and you get the answer. The count shows two requests and one order\n  \
-         curl -i http://{address}/v1/orders -H 'X-Api-Key: demo' \\\n     \
-         -H 'Idempotency-Key: \"cart-{started}\"' --json '{{\"item\": \"book\"}}' -w '\\n'; \\\n  \
-         curl -w '\\n' http://{address}/v1/orders\n"
+        "  # 5. the service stores an order with its receipt, and cuts the connection. The gateway \
+         sends\n  #    the request again, and you get the response. The count shows two requests \
+         and one order\n  curl -i http://{address}/v1/orders -H 'X-Api-Key: demo' \\\n     -H \
+         'Idempotency-Key: \"cart-{started}\"' --json '{{\"item\": \"book\"}}' -w '\\n\
+         '; \\\n  curl -w '\\n\
+         ' http://{address}/v1/orders\n"
     )?;
     writeln!(out, "Policies: {} (edit and save: they reload).", policies.display())
 }

@@ -28,7 +28,7 @@ pub(super) const EXAMPLES: &str = "\
 Examples:
   oncegate explain --config policies/ -X POST /v1/payments \\
       -H 'Host: api.example.com' -H 'X-Api-Key: k1' -H 'Idempotency-Key: \"abc\"' -d '{\"amount\":5}'
-      Which route, what each plugin said, the identity and what the fingerprint is made of.
+      Which route, what each plugin returned, the identity and what the fingerprint is made of.
   oncegate explain --config policies/ --request first.http --against second.http
       Are these two the same request to the gateway? If not, which part differs?
       The files hold plain HTTP/1.1 messages: request line, header lines, empty line, body.";
@@ -53,7 +53,7 @@ pub(super) struct Explain {
     /// The body; `@FILE` reads it from a file.
     #[arg(short = 'd', long = "data", value_name = "BODY", default_value = "")]
     data: String,
-    /// Take this for who is asking, whatever the route's authenticator would say.
+    /// Treat this as the authenticated caller, instead of using the route's authenticator.
     #[arg(long = "as", value_name = "PRINCIPAL")]
     principal: Option<String>,
     /// Path and query, or a whole URL.
@@ -197,7 +197,7 @@ fn compare(first: &Explanation, second: &Explanation, out: &mut impl Write) -> s
         return writeln!(out, "no match: two intents ({what}); both would be executed");
     }
     if one.fingerprint == two.fingerprint {
-        return writeln!(out, "match: the second would be answered from the first");
+        return writeln!(out, "match: the second would get the response of the first");
     }
     writeln!(out, "no match: one key, two requests; the second would be refused (422 key-reused)")?;
     for (a, b) in one.parts.iter().zip(&two.parts) {

@@ -13,7 +13,11 @@ pub(super) fn warnings(policy: &PolicySet) -> impl Iterator<Item = String> {
         let guard = route.guard.as_ref()?;
         (guard.mode == Mode::Enforce && !guard.forward_always && has_content_keys(policy, route)).then(|| {
             format!(
-                "route `{}` sends its derived key as Idempotency-Key, in place of the client's. Equal requests of all callers have the same one. If your application reads that header, it drops deliberate repeats, and one caller can get another's answer. Add forward_as = \"Oncegate-Key\" to the route, or forward_as = \"Idempotency-Key\" if your application needs the derived key there",
+                "route `{}` sends its derived key as Idempotency-Key, in place of the client's. \
+                 Equal requests of all callers have the same one. If your application reads that \
+                 header, it drops deliberate repeats, and one caller can get another's response. \
+                 Add forward_as = \"Oncegate-Key\" to the route, or forward_as = \
+                 \"Idempotency-Key\" if your application needs the derived key there",
                 route.operation
             )
         })

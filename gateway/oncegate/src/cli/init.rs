@@ -48,7 +48,7 @@ Examples:
   oncegate init --upstream http://127.0.0.1:3000 --api forms,json:/api --caller authorization,cookie:session
       Forms for browsers, and Idempotency-Key for the API below /api.
   oncegate init --upstream http://127.0.0.1:9001 --openapi openapi.yaml --caller header:X-Api-Key
-      One route in shadow mode for each writing operation of the document.";
+      One route in shadow mode for each write operation of the document.";
 
 /// The end of `--help`.
 pub(super) fn recipes_and_examples() -> String {
@@ -64,12 +64,12 @@ pub(super) struct Init {
     /// them. Join several with commas. NAME:/PATH moves a recipe to another path.
     #[arg(long, value_name = "KINDS", conflicts_with = "openapi")]
     api: Option<String>,
-    /// What identifies a caller: `jwt` (the user in a token of an OpenID provider),
-    /// `authorization` (a token that does not change between retries),
-    /// header:NAME, cookie:NAME, a header and a cookie with a comma between them, or `anyone` if all
-    /// callers may see each other's answers. Not needed for a recipe that knows its caller, such as
-    /// webhooks. With `jwt` or --userinfo, further headers and cookies identify API keys and guests, as
-    /// in `jwt,header:X-Api-Key,cookie:cart`.
+    /// What identifies a caller: `jwt` (the user in a token of an OpenID provider), `authorization`
+    /// (a token that does not change between retries), header:NAME, cookie:NAME, a header and a
+    /// cookie with a comma between them, or `anyone` if all callers may see each other's responses.
+    /// Not needed for a recipe that knows its caller, such as webhooks. With `jwt` or --userinfo,
+    /// further headers and cookies identify API keys and guests, as in
+    /// `jwt,header:X-Api-Key,cookie:cart`.
     #[arg(long, value_name = "CALLER")]
     caller: Option<String>,
     #[command(flatten)]
@@ -82,11 +82,12 @@ pub(super) struct Init {
     /// shopify, slack, square or stripe.
     #[arg(long, value_name = "SENDER")]
     sender: Option<String>,
-    /// A handler that keeps receipts, and so runs exactly once: a path for POST, or such as
-    /// 'PUT /orders/{id}'. Repeat it for each handler. Other writes of the recipe json run at most once.
+    /// A handler that keeps receipts, and so runs exactly once: a path for POST, or such as 'PUT
+    /// /orders/{id}'. Repeat it for each handler. Other write requests under the json recipe run at
+    /// most once.
     #[arg(long, value_name = "PATH", conflicts_with = "openapi")]
     receipts: Vec<ReceiptHandler>,
-    /// An OpenAPI document. Each of its writing operations gets a route in shadow mode.
+    /// An OpenAPI document. Each of its write operations gets a route in shadow mode.
     #[arg(long, value_name = "FILE")]
     openapi: Option<PathBuf>,
     #[arg(long, value_name = "URL", requires = "openapi", help = openapi::SERVER_HELP)]
@@ -97,8 +98,8 @@ pub(super) struct Init {
     /// The policy file to write; `-` is standard output.
     #[arg(short, long, value_name = "FILE", default_value = DEFAULT_FILE)]
     output: PathBuf,
-    /// Replace the file if it exists. Its store, secrets and sealing keys are kept, and a route that
-    /// now makes keys in another way gets an overlap.
+    /// Replace the file if it exists. Its store, secrets and sealing keys are kept, and a route
+    /// that now derives keys differently gets an overlap.
     #[arg(long)]
     force: bool,
 }

@@ -27,22 +27,22 @@ Examples:
   oncegate keys list --config policies/ --operation create-payment --since 2h --all
       Their records, the oldest first.
   oncegate keys reconcile --config policies/ executed.csv
-      What the upstream's list of executed keys would settle. --apply --by ana does it.
+      What the upstream's list of executed keys would resolve. --apply --by ana does it.
   oncegate keys get --config policies/ --operation create-payment --scope k1 --key 8e03978e-40d5
-      The identity and the record of a key that a customer names. `--key -` reads it from
+      The identity and the record of a key that a customer reports. `--key -` reads it from
       standard input. For a key that a plugin derives, `oncegate explain` prints the identity.
   oncegate keys resolve --config policies/ IDENTITY never-happened --by ana --note 'not in the ledger'
-      The upstream never did it: the key is free, and the next retry runs.
+      The request never ran: the key is free, and the next retry runs.
   oncegate keys resolve --config policies/ IDENTITY completed --status 201 \\
       --header 'Content-Type: application/json' --body @answer.json --by ana
-      It was done, and this is its answer. Without --status: done, and the answer is not known.
+      The request ran, and this is its response. Without --status, the response stays unknown.
   oncegate keys erase --config policies/ --scope k1
-      How many stored answers one caller has. --apply --by ana erases them.
+      How many stored responses one caller has. --apply --by ana erases them.
   oncegate keys tail --config policies/
       How requests end, one line each, until Ctrl-C.
 
 Exit codes: 0 done; 1 not reached, or the store failed; 2 invalid; 3 no such record, or it has
-moved on.";
+changed in the meantime.";
 
 #[derive(Args)]
 pub(super) struct Keys {
@@ -56,19 +56,19 @@ enum KeysCommand {
     Unknown(AdminClient),
     /// List records, by default those with an unknown outcome.
     List(list::List),
-    /// Show one record, without bodies: by its identity, or by the key as a customer names it.
+    /// Show one record, without bodies: by its identity, or by the key that the client sent.
     Get(get::Get),
-    /// Say how an unknown execution ended.
+    /// Resolve an unknown outcome: state whether the request ran.
     Resolve(resolve::Resolve),
-    /// Settle unknown outcomes with a file of the keys that the upstream has executed.
+    /// Resolve unknown outcomes with a file of the keys that the upstream has executed.
     #[command(after_help = reconcile::EXAMPLES)]
     Reconcile(reconcile::Reconcile),
-    /// Erase the stored answers of one caller. Their operations stay done, and do not run again.
+    /// Erase the stored responses of one caller. Their operations stay done, and do not run again.
     #[command(after_help = erase::EXAMPLES)]
     Erase(erase::Erase),
-    /// Remove a record, whatever it says: the next request with its key runs.
+    /// Remove a record, whatever its state: the next request with its key runs.
     Forget(resolve::Forget),
-    /// Print how requests end, as they do.
+    /// Print the outcome of each request as it finishes.
     Tail(tail::Tail),
 }
 

@@ -21,7 +21,7 @@ use super::load::load_all;
 pub(super) const EXAMPLES: &str = "\
 Examples:
   oncegate openapi openapi.yaml --config policies/ > published.yaml
-      Add the key header, the gateway's answer headers and its refusals to each guarded
+      Add the key header, the gateway's response headers and its refusals to each guarded
       operation. Everything else stays as it is written.";
 
 pub(super) const SERVER_HELP: &str = "The URL or base path at which the gateway serves the document's paths, instead of the first of its `servers`";
@@ -68,7 +68,8 @@ pub(super) async fn run(openapi: Openapi) -> Result<(), Failure> {
     let GuardCoverage { writes, shadow, .. } = count(&document, policy);
     if shadow > 0 {
         print_stderr(format_args!(
-            "note: {shadow} operations are in shadow mode, which changes no answer: they get only the key header"
+            "note: {shadow} operations are in shadow mode, which changes no response: they get \
+             only the key header"
         ));
     }
     print_stderr(format_args!(

@@ -35,8 +35,9 @@ pub(super) struct Overlap {
     /// The new policy: a file (TOML or YAML), or a directory of them. It is edited in place, and keeps its comments.
     #[arg(long, value_name = "PATH", default_value = DEFAULT_FILE)]
     config: PathBuf,
-    /// The old policy: its files, the URL of a gateway's admin listener, or `store` for what the store of the new
-    /// policy remembers. The default is the gateway at `admin.address`, or the store if no gateway runs there.
+    /// The old policy: its files, the URL of a gateway's admin listener, or `store` for the policy
+    /// history in the new policy's store. The default is the gateway at `admin.address`, or the
+    /// store if no gateway runs there.
     #[arg(long, value_name = "PATH|URL|store")]
     against: Option<String>,
 }

@@ -21,12 +21,12 @@ use super::failure::Failure;
 pub(super) const EXAMPLES: &str = "\
 Examples:
   oncegate record --config policies/ requests.jsonl
-      Write down the next 1000 requests to guarded routes, without their bodies. The policy must allow
-      it: `recording.allow`. Credentials, cookies and keys are replaced by stand-ins.
+      Record the next 1000 requests to guarded routes, without their bodies. The policy must allow
+      it: `recording.allow`. Credentials, cookies and keys are replaced by placeholders.
   oncegate record --config policies/ requests.jsonl --bodies --operation create-order --time 1h
       With bodies, of one operation, for an hour at most. Ctrl-C ends it earlier.
   oncegate plugin compare order-key.wasm order-key-2.wasm requests.jsonl
-      What such a file is good for.";
+      Use the recording to compare two versions of a plugin.";
 
 #[derive(Args)]
 pub(super) struct RecordArguments {
@@ -34,22 +34,22 @@ pub(super) struct RecordArguments {
     admin: AdminClient,
     /// The file to write. It must not exist yet; only you can read it.
     file: PathBuf,
-    /// End after so many requests, up to 100000.
+    /// Stop after this many requests, up to 100000.
     #[arg(long, value_name = "N", default_value_t = 1000)]
     requests: u64,
-    /// End before the file is larger than this, up to 1073741824.
+    /// Stop before the file exceeds this many bytes, up to 1073741824.
     #[arg(long, value_name = "N", default_value_t = 10_000_000)]
     bytes: u64,
-    /// End after this time, up to 1day.
+    /// Stop after this time, up to 1day.
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = humantime::parse_duration)]
     time: Duration,
-    /// Write down bodies, too. They may hold anything that your clients send.
+    /// Record bodies, too. They may hold anything that your clients send.
     #[arg(long)]
     bodies: bool,
     /// Only requests of this operation.
     #[arg(long, value_name = "NAME")]
     operation: Option<String>,
-    /// Who wants it, for the audit log. Your login name unless given.
+    /// Who makes the recording, for the audit log. The default is your login name.
     #[arg(long)]
     by: Option<String>,
 }
@@ -86,7 +86,10 @@ fn create_private(path: &Path) -> Result<File, Failure> {
 async fn write(mut lines: Incoming, out: &mut File, count: &mut usize) -> anyhow::Result<()> {
     let mut rest = Vec::new();
     while let Some(frame) = lines.frame().await {
-        let data: Bytes = frame.context("the gateway broke off")?.into_data().unwrap_or_default();
+        let data: Bytes = frame
+            .context("the gateway ended the recording unexpectedly")?
+            .into_data()
+            .unwrap_or_default();
         rest.extend_from_slice(&data);
         if let Some(end) = rest.iter().rposition(|byte| *byte == b'\n') {
             let whole: Vec<u8> = rest.drain(..=end).collect();

@@ -39,31 +39,34 @@ pub(super) struct Serve {
     /// A policy file (TOML or YAML), or a directory of them.
     #[arg(long, value_name = "PATH", required_unless_present = "upstream")]
     config: Option<PathBuf>,
-    /// Without files: the upstream, as http://host:port or host:port.
+    /// Without a policy file: the upstream, as http://host:port or host:port.
     #[arg(long, value_name = "URL", conflicts_with = "config")]
     upstream: Option<String>,
-    /// Where to listen, instead of what the files say.
+    /// Where to listen, overriding the policy.
     #[arg(long, value_name = "ADDRESS")]
     listen: Option<String>,
-    /// Where reservations live, instead of what the files say: embedded:PATH, postgres://USER@HOST/DB,
+    /// The store for the records, overriding the policy: embedded:PATH, postgres://USER@HOST/DB,
     /// redis://HOST:PORT, redis+sentinel://HOST:PORT,…/PRIMARY or redis+cluster://HOST:PORT,….
     #[arg(long, value_name = "URL")]
     store: Option<String>,
-    /// Without files: whose key it is. A header name, or `shared` when all callers are one tenant.
+    /// Without a policy file: what identifies the caller to whom a key belongs. A header name, or
+    /// `shared` when all callers are one tenant.
     #[arg(long, value_name = "SCOPE", default_value = "Authorization", conflicts_with = "config")]
     scope: Option<String>,
-    /// Without files: the set of defaults, 1 or 2. Use 2 for a new gateway. A policy file has the
-    /// line `edition = 2` instead.
+    /// Without a policy file: the set of defaults, 1 or 2. Use 2 for a new gateway. A policy file
+    /// has the line `edition = 2` instead.
     #[arg(long, value_name = "NUMBER", default_value_t, conflicts_with = "config")]
     edition: Edition,
-    /// Without files: how long the upstream may take to answer, such as 90s or 5m. The default is 30s.
+    /// Without a policy file: how long the upstream may take to respond, such as 90s or 5m. The
+    /// default is 30s.
     #[arg(long, value_name = "DURATION", conflicts_with = "config")]
     upstream_timeout: Option<String>,
-    /// Without files: the largest body of a request with a key, such as 16MiB. The default is 1MiB.
+    /// Without a policy file: the largest body of a request with a key, such as 16MiB. The default
+    /// is 1MiB.
     #[arg(long, value_name = "SIZE", conflicts_with = "config")]
     max_body: Option<String>,
-    /// Start although these policies find no record that earlier ones have made: retries of earlier
-    /// keys then run again.
+    /// Start even though this policy cannot find the records that an earlier policy wrote. Retries
+    /// of earlier keys then run again.
     #[arg(long)]
     forget_earlier_keys: bool,
     /// Once this gateway is ready, ask the one with this process id to finish its requests and stop.
@@ -133,7 +136,9 @@ async fn log_if_slow<T>(start: impl Future<Output = T>) -> T {
     match tokio::time::timeout(SLOW_START, &mut start).await {
         Ok(started) => started,
         Err(_) => {
-            tracing::info!("still starting: a large plugin takes long to compile the first time");
+            tracing::info!(
+                "still starting: a large plugin takes a long time to compile the first time"
+            );
             start.await
         }
     }

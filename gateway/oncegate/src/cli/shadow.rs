@@ -22,7 +22,7 @@ pub(super) struct Shadow {
 
 #[derive(Subcommand)]
 enum ShadowCommand {
-    /// Say for each route in shadow mode whether its policy may be enforced, and why.
+    /// Report for each route in shadow mode whether it is safe to enforce, and why.
     Report(ReportArguments),
 }
 
@@ -30,7 +30,7 @@ enum ShadowCommand {
 struct ReportArguments {
     #[command(flatten)]
     admin: AdminClient,
-    /// How far back, up to 744.
+    /// How many hours to look back, up to 744.
     #[arg(long, default_value_t = 168)]
     hours: u64,
 }
@@ -66,8 +66,8 @@ fn print(out: &mut dyn Write, route: &ShadowRoute) -> std::io::Result<()> {
     let answers = &route.answers;
     writeln!(
         out,
-        "  requests {}, repeats {}, answered again: {} the same, {} another, {} another without a \
-         client's key; not judged {}",
+        "  requests {}, repeats {}, responses to repeats: {} the same, {} different, {} different \
+         without a client's key; not judged {}",
         route.requests,
         route.duplicates,
         answers.same,

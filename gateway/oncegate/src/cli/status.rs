@@ -21,7 +21,7 @@ use super::problem_line;
 pub(super) struct AuditedCall {
     #[command(flatten)]
     admin: AdminClient,
-    /// Who wants it, for the audit log. Your login name unless given.
+    /// Who makes the recording, for the audit log. The default is your login name.
     #[arg(long)]
     by: Option<String>,
 }
@@ -97,7 +97,7 @@ fn print(
         writeln!(out, "             {url}")?;
     }
     if let Some(found) = &store.at_start {
-        writeln!(out, "             at this gateway's start it was {found}")?;
+        writeln!(out, "             at this gateway's startup it was {found}")?;
     }
     // A gateway before 0.6.0 has no `problems`. And a new store is a problem only at first.
     let is_unlisted = |text: &&String| !status.problems.iter().any(|it| it.evidence == **text);

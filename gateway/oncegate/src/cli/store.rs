@@ -34,7 +34,7 @@ enum StoreCommand {
     /// Copy records, ledger and policy history to another store. Run it again to continue or to catch up.
     #[command(after_help = EXAMPLES)]
     Copy(CopyStore),
-    /// Let gateways execute on a store again: cancel a move, or open a copy.
+    /// Allow gateways to execute requests with a store again: cancel a move, or open a copy.
     Unmark(Unmark),
 }
 
@@ -47,17 +47,18 @@ struct CopyStore {
     /// The target, in the same way, with ONCEGATE_TO_PASSWORD and so on.
     #[arg(long, value_name = "STORE")]
     to: String,
-    /// Close the source for good, and open the target. Without this, gateways refuse to use the target.
+    /// Close the source permanently, and open the target. Without this, gateways refuse to use the
+    /// target.
     #[arg(long = "move")]
     moves: bool,
     /// How long --move waits for running executions. Those that take longer get an unknown outcome.
     #[arg(long, value_name = "DURATION", default_value = "60s", requires = "moves")]
     #[arg(value_parser = humantime::parse_duration)]
     wait: Duration,
-    /// Delete what the target has of its own.
+    /// Delete the data that the target already has.
     #[arg(long)]
     replace: bool,
-    /// The gateways' `store.namespace`, if no policy says it.
+    /// The gateways' `store.namespace`, if no policy sets it.
     #[arg(long)]
     namespace: Option<String>,
 }
@@ -67,10 +68,11 @@ struct Unmark {
     /// The URL of a store, or a policy that names it. ONCEGATE_STORE__PASSWORD and so on apply.
     #[arg(value_name = "STORE")]
     store: String,
-    /// Also if the store may lack records. Their keys run again when they are retried.
+    /// Open the store even if it may lack records. The keys of missing records run again when they
+    /// are retried.
     #[arg(long)]
     force: bool,
-    /// The gateways' `store.namespace`, if no policy says it.
+    /// The gateways' `store.namespace`, if no policy sets it.
     #[arg(long)]
     namespace: Option<String>,
 }

@@ -21,7 +21,7 @@ pub(crate) enum Flaw {
 pub(crate) enum JsonError {
     #[error("not JSON")]
     NotJson,
-    #[error("a member appears twice in one object")]
+    #[error("a field appears twice in one object")]
     DuplicateName,
     #[error("nested deeper than {DEPTH_MAX}")]
     TooDeep,

@@ -100,8 +100,8 @@ async fn a_hostile_export_fails_only_its_own_call() {
     let shared = EXPORTS.iter().flat_map(|export| shared.map(|(name, why)| (*export, name, why)));
     let mut failures = 0;
     for (export, behaviour, expected) in shared.chain([
-        ("refuse", "peek", "not asked about now"),
-        ("remember", "peek", "not asked about now"),
+        ("refuse", "peek", "not available in this call"),
+        ("remember", "peek", "not available in this call"),
         ("refuse", "redirect", "not 307"),
         ("refuse", "own-header", "idempotency-status"),
         ("refuse", "line-break", "control character"),

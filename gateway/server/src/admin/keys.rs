@@ -418,7 +418,7 @@ fn parse_answer(request: api::SuppliedAnswer, errors: &mut Vec<FieldError>) -> O
         }
     }
     let body = match (request.body, request.body_base64) {
-        (Some(_), Some(_)) => Err("must not stand beside `body`"),
+        (Some(_), Some(_)) => Err("must not be set together with `body`"),
         (Some(text), None) => Ok(text.into_bytes()),
         (None, Some(encoded)) => {
             STANDARD.decode(encoded).map_err(|_| "must be base64 with padding")

@@ -239,8 +239,8 @@ fn shadow_verdict(operation: &str, mode: &str, counts: &OperationCounts<'_>) -> 
         .collect();
     if other_derived > 0 {
         against.push(format!(
-            "{other_derived} equal requests without a key of the client got another answer than the \
-             first: they may be separate operations, which would then not be executed"
+            "{other_derived} equal requests without a key of the client got another response than \
+             the first: they may be separate operations, which would then not be executed"
         ));
     }
     if not_judged * 100 > requests {
@@ -254,7 +254,7 @@ fn shadow_verdict(operation: &str, mode: &str, counts: &OperationCounts<'_>) -> 
             api::ShadowVerdict::Yes,
             vec![
                 format!("{duplicates} repeats would not have been executed again"),
-                format!("{twice} of them were answered as if executed twice"),
+                format!("{twice} of them got a response that suggests a second execution"),
             ],
         )
     } else {

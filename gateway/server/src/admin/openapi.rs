@@ -12,11 +12,12 @@ use schemars::generate::SchemaSettings;
 use schemars::transform::RecursiveTransform;
 use serde_json::{Value, json};
 
-const DESCRIPTION: &str = "Only a POST changes anything, and what it changes is in the audit log. With `admin.token` \
-    set every call needs `Authorization: Bearer …`; without it the answer is 401, and 429 when \
-    that happens too often. A POST that a web page of another origin sends is answered 403. While \
-    the gateway starts, every call but `/healthz` is answered 503. Later releases may add members \
-    to answers: ignore those that you do not know.";
+const DESCRIPTION: &str = "Only a POST changes anything, and what it changes is in the audit log. \
+                           With `admin.token` set every call needs `Authorization: Bearer …`; \
+                           without it the response is 401, and 429 when that happens too often. A \
+                           POST that a web page of another origin sends gets 403. While the \
+                           gateway starts, every call but `/healthz` gets 503. Later releases may \
+                           add fields to responses: ignore those that you do not know.";
 
 pub(super) async fn show() -> Response {
     const JSON: HeaderValue = HeaderValue::from_static("application/json");

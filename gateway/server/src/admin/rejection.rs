@@ -94,7 +94,7 @@ impl Rejection {
     }
 
     pub(super) fn invalid_cursor() -> Self {
-        Self::field("from", "must be the `next` of an earlier answer")
+        Self::field("from", "must be the `next` of an earlier response")
     }
 
     /// Logs that the audit log cannot be written.
@@ -161,7 +161,8 @@ impl Rejection {
                 .to_owned(),
             Self::TooManyWrongTokens => "Calls with the right token are still accepted.".to_owned(),
             Self::FromBrowser => "A POST must come from a page of this listener. Without a token \
-                                  the listener answers only under its address, or `localhost`."
+                                  the listener responds only to requests for its own address, or \
+                                  `localhost`."
                 .to_owned(),
             Self::Invalid(errors) => {
                 let lines = errors.iter().map(|error| format!("{}: {}", error.field, error.rule));

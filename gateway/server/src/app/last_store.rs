@@ -156,9 +156,9 @@ impl LastStore {
         }
         (is_elsewhere || opened.is_new).then(|| {
             format!(
-                "earlier records of this policy were kept in {last}, but this gateway uses {}{}: retries of \
-                 earlier requests run again. Set `store.url` to the right store, with its whole path, and \
-                 restart",
+                "earlier records of this policy were kept in {last}, but this gateway uses {}{}: \
+                 retries of earlier requests run again. Set `store.url` to the right store, with \
+                 its absolute path, and restart",
                 if opened.is_new { "the new, empty store " } else { "" },
                 opened.place
             )
@@ -199,9 +199,9 @@ fn is_another_store(place: &str, own: &Path) -> bool {
 fn without_file(relative: Option<&Path>, opened: &OpenStore) -> Option<String> {
     (opened.is_new && relative.is_some()).then(|| {
         format!(
-            "this start has created the empty store {}, whose path depends on the working directory. If \
-             this is not the first start, retries of earlier requests run again: set `store.url` to the \
-             whole path of the earlier store, and restart",
+            "at startup the gateway created the empty store {}, whose path depends on the working \
+             directory. If this is not the first startup, retries of earlier requests run again: \
+             set `store.url` to the absolute path of the earlier store, and restart",
             opened.place
         )
     })

@@ -460,8 +460,8 @@ impl Reloader {
             Err(problems) => {
                 self.gateway.metrics.reloaded("not-taken-back");
                 let error = format!(
-                    "{why}; generation {} goes on serving, because generation {} files requests in \
-                     another way: {problems}",
+                    "{why}; generation {} goes on serving, because generation {} stores requests \
+                     under different identities: {problems}",
                     serving.number, good.number
                 );
                 tracing::error!(error, "the plugins of the new policies fail; not rolled back");

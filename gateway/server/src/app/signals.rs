@@ -7,7 +7,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// A signal ended the start, before any request was accepted.
 #[derive(Debug, thiserror::Error)]
-#[error("stopped by a signal during the start")]
+#[error("stopped by a signal during startup")]
 #[non_exhaustive]
 pub struct Interrupted;
 

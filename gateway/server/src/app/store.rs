@@ -25,8 +25,9 @@ use crate::telemetry::metrics::Metrics;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What an operator must know about a new store.
-pub(super) const NEW_STORE: &str = "It is empty. If this is not the first start, retries of earlier \
-    requests run again: stop, and set `store.url` to the earlier store";
+pub(super) const NEW_STORE: &str = "It is empty. If this is not the first startup, retries of \
+                                    earlier requests run again: stop, and set `store.url` to the \
+                                    earlier store";
 
 pub(super) struct OpenStore {
     pub(super) store: Arc<dyn RawStore>,
@@ -124,7 +125,7 @@ fn report(health: &Health) {
         tracing::warn!(warning, "store");
     }
     if !health.ready {
-        let problem = health.problem.as_deref().unwrap_or("no answer yet");
+        let problem = health.problem.as_deref().unwrap_or("no response yet");
         tracing::error!(
             problem,
             "the store is not ready; guarded requests are refused until it is"

@@ -20,13 +20,17 @@ headers! {
     STATUS "idempotency-status" "response" "The [outcome](#outcomes). Also read from an upstream that is a gateway.";
     WANT_STATUS "want-idempotency-status" "request" "With any value: also a route that is not guarded, or is in shadow mode, sends `Idempotency-Status`, as `passed` or `pass-failed`. A client can then tell such a response from that of a proxy.";
     EXPIRES "idempotency-expires" "response" "When the record expires, as an HTTP date.";
-    REPLAYED "idempotent-replayed" "response" "`true` on a stored answer, also with the outcome `unknown`.";
+    REPLAYED "idempotent-replayed" "response" "`true` on a stored response, also with the outcome \
+                                               `unknown`.";
     COMPLETED "idempotency-completed" "response" "With `replayed`: when the first execution finished, as an HTTP date.";
     RETRY "idempotency-retry" "error" "How to retry: `same-key`, `new-key`, `after-resolution` or `never`.";
     HOP "idempotency-hop" "response" "`first`, with a release or a refusal: no other gateway had forwarded the request. See [Nested calls](statuses.md#nested-calls).";
     FENCE "idempotency-fence" "to upstream" "With `forward_fence`: a number that rises with each reservation of a key.";
-    RECEIPT "idempotency-receipt" "to and from upstream" "With `receipts`: `ID.DIGEST`, which the upstream stores with its effect and repeats in its answer. See [Receipts](../guide/receipts.md).";
-    KEEP "idempotency-keep" "from upstream" "`no`: deliver this answer once, and store only a tombstone.";
+    RECEIPT "idempotency-receipt" "to and from upstream"
+        "With `receipts`: `ID.DIGEST`, which the upstream stores with its effect and repeats in \
+         its response. See [Receipts](../guide/receipts.md).";
+    KEEP "idempotency-keep" "from upstream" "`no`: deliver this response once, and store only a \
+                                             tombstone.";
     REQUEST_ID "repeatability-request-id" "request" "The key of a [repeatable request](contracts.md#oasis-repeatable-requests).";
     FIRST_SENT "repeatability-first-sent" "request" "With `contract.repeatability`: the time of its first attempt.";
     REPEATABILITY_RESULT "repeatability-result" "response" "With `contract.repeatability`: `accepted` or `rejected`.";

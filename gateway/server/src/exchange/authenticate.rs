@@ -137,7 +137,7 @@ pub(super) fn count_refusal(context: &Context, problem: &Problem) {
     let why = if let Problem::Unauthenticated { why, .. } = problem {
         why
     } else if matches!(problem, Problem::Forbidden) {
-        "The identity service answers 403."
+        "The identity service responded with 403."
     } else if matches!(problem, Problem::AuthUnavailable) {
         "The credential cannot be checked, and the log says why."
     } else {

@@ -236,7 +236,7 @@ pub(super) fn problem_for(upstream: &str, error: CallError) -> Problem {
         CallError::LeaseRanOut => (false, LeaseRanOut.to_string()),
         CallError::Ambiguous(lost, cause) => (lost == LossCause::Timeout, cause),
     };
-    tracing::warn!(upstream, cause, "the upstream did not answer");
+    tracing::warn!(upstream, cause, "the upstream did not respond");
     Problem::UpstreamFailed { timeout }
 }
 

@@ -44,8 +44,10 @@ const NOTICES_MAX: usize = 16;
 const OTHER_SECRET_WARNING: &str = "another gateway on this store has another `secrets.fingerprint`: a retry that \
                         comes to the other one is refused with 422, or runs again where its key is \
                         derived";
-const LONG_OUTAGE_WARNING: &str = "the store, or a part of it, was away for longer than heartbeats are kept, so a \
-    loss cannot be ruled out. If it was restored or replaced, what ran since its backup runs again when it is retried";
+const LONG_OUTAGE_WARNING: &str = "the store, or a part of it, was unavailable for longer than \
+                                   heartbeats are kept, so a loss cannot be ruled out. If it was \
+                                   restored or replaced, what ran since its backup runs again when \
+                                   it is retried";
 /// A start reports that the store was unused for longer than this.
 const SILENCE: Duration = Duration::from_secs(10 * 60);
 /// The time limit of [`History::has_records`].
@@ -151,9 +153,9 @@ impl History {
             _ if review.problems.is_empty() || earlier == EarlierKeys::Forget => {}
             Some(policy) => review = with_advice(review, &overlap_command(policy, "store")),
             None => {
-                let rule = "The store holds records that were made by other rules, so the gateway does not \
-                    start. To start all the same, and forget those keys, add --forget-earlier-keys to \
-                    the command";
+                let rule = "The store holds records that were made by other rules, so the gateway \
+                            does not start. To start anyway, and forget those keys, add \
+                            --forget-earlier-keys to the command";
                 review.problems.push(Problem {
                     file: None,
                     field: String::new(),
@@ -164,7 +166,8 @@ impl History {
         match Problems::of(review.problems) {
             Some(refused) if earlier == EarlierKeys::Count => return Err(refused),
             Some(refused) => {
-                tracing::warn!(%refused, "policy: started all the same, as --forget-earlier-keys says");
+                tracing::warn!(%refused, "policy: started anyway, because of \
+                                          --forget-earlier-keys");
             }
             None => {}
         }
@@ -282,7 +285,7 @@ impl History {
     async fn report_new_store(&self) {
         if self.has_records().await == Some(true) {
             tracing::info!(
-                "the store has records of an earlier version of the gateway; they count"
+                "the store has records of an earlier version of the gateway; they are still used"
             );
             return;
         }
@@ -342,7 +345,9 @@ impl History {
             }
         };
         if let Some(problems) = Problems::of(problems) {
-            tracing::error!(%problems, "policy: the store was away at the start; now it shows that these policies forget keys");
+            tracing::error!(%problems,
+                "policy: the store was unavailable at startup; now it shows that these policies \
+                 forget keys");
             self.notice(problems.to_string());
         }
         self.compared.store(true, Ordering::Relaxed);

@@ -118,7 +118,9 @@ impl ReceiptTrust {
         }
         tracing::error!(
             %operation,
-            "the upstream answered a success without `Idempotency-Receipt`, so it keeps no receipt for this request; the route falls back to at most once, and requests that were sent again may have run twice"
+            "the upstream returned a success without `Idempotency-Receipt`, so it keeps no receipt \
+             for this request; the route falls back to at most once, and requests that were sent \
+             again may have run twice"
         );
         let _counted = self.share().await;
     }

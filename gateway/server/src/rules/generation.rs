@@ -328,7 +328,7 @@ fn missing_exports(route: &Route, plugins: &HashMap<String, Arc<Plugin>>) -> Vec
                 file: None,
                 field: format!("plugin.{}", plugin.name()),
                 rule: format!(
-                    "is the `{what}.plugin` of route `{}`, but has not the exports for it: build it \
+                    "is the `{what}.plugin` of route `{}`, but lacks the exports for it: build it \
                      for the world `{world}` of the plugin interface",
                     route.operation
                 ),

@@ -52,28 +52,28 @@ pub struct DecisionLine<'a> {
     /// Counts up from 1 since the gateway started.
     #[schemars(range(min = 1))]
     pub number: u64,
-    /// When the request was answered, or its client had left.
+    /// When the request got its response, or when its client disconnected.
     #[schemars(with = "Time")]
     at: Cow<'a, str>,
     method: Cow<'a, str>,
-    /// Null where no route took it.
+    /// Null if no route matched the request.
     operation: Option<Cow<'a, str>>,
     /// Its name in the policy.
     upstream: Option<Cow<'a, str>>,
     /// As in the metric `oncegate_requests_total`.
     outcome: Cow<'a, str>,
-    /// More exactly, where there is more to say.
+    /// A more specific reason, if there is one.
     reason: Option<Cow<'a, str>>,
-    /// What the client got; null if it had left.
+    /// The status that the client got; null if the client had disconnected.
     status: Option<u16>,
     /// The first 12 digits of the identity.
     #[schemars(pattern("^[0-9a-f]{12}$"))]
     identity: Option<String>,
-    /// Of the execution, if this request was executed.
+    /// The fence of the execution, if this request was executed.
     fence: Option<u64>,
     #[schemars(pattern(TRACE_ID_PATTERN))]
     trace_id: Option<String>,
-    /// From the request's head to its answer.
+    /// From the request's head to its response.
     #[schemars(range(min = 0))]
     total_ms: f64,
     /// Reading the request body.

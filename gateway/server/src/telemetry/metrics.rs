@@ -129,15 +129,15 @@ macro_rules! metrics {
 
 metrics! {
     requests: Labelled<Counter, 2> = "requests" ["operation", "outcome"], "Requests by operation and terminal outcome";
-    request_duration: Labelled<RequestLatency, 1> = "request_duration_seconds" ["operation"], "Time from request head to answer";
-    executions: Labelled<Counter, 2> = "executions" ["operation", "ending"], "Upstream executions by operation and ending";
+    request_duration: Labelled<RequestLatency, 1> = "request_duration_seconds" ["operation"], "Time from the request head to the response";
+    executions: Labelled<Counter, 2> = "executions" ["operation", "ending"], "Upstream executions by operation and how they ended";
     resends: Labelled<Counter, 1> = "resends" ["operation"], "Requests sent again to an upstream that keeps receipts, by operation";
     unprotected: Labelled<Counter, 2> = "unprotected" ["operation", "reason"], "Guarded requests sent upstream without protection, by operation and reason";
-    unguarded_keys: Labelled<Counter, 1> = "unguarded_keys" ["operation"], "Requests with a key that change something and came to a route without a guard";
+    unguarded_keys: Labelled<Counter, 1> = "unguarded_keys" ["operation"], "Write requests with a key that reached an unguarded route";
     missed_retries: Labelled<Counter, 2> = "missed_retries" ["operation", "cause"], "Writes that reached the upstream again with the same key, by operation and cause";
     key_misuse: Labelled<Counter, 2> = "key_misuse" ["operation", "kind"], "Signs of clients that use keys wrongly, by operation and kind";
-    shadow_answers: Labelled<Counter, 3> = "shadow_answers" ["operation", "key", "answer"], "Repeats on shadow routes, by whose key it was and whether the answers were alike";
-    saved: Labelled<Seconds, 1> = "saved_seconds" ["operation"], "Upstream time that replays did not take, by operation";
+    shadow_answers: Labelled<Counter, 3> = "shadow_answers" ["operation", "key", "answer"], "Repeats on shadow routes, by whose key it was and whether the responses were alike";
+    saved: Labelled<Seconds, 1> = "saved_seconds" ["operation"], "Upstream time that replays saved, by operation";
     violations: Labelled<Counter, 1> = "violations" ["reason"], "Detected losses and double executions by kind";
     plugin_duration: Labelled<Latency, 1> = "plugin_duration_seconds" ["plugin"], "Time that one call of a plugin took";
     plugin_failures: Labelled<Counter, 2> = "plugin_failures" ["plugin", "reason"], "Plugin calls that failed, by plugin and reason";
@@ -145,23 +145,25 @@ metrics! {
     pub(crate) store_errors: Labelled<Counter, 2> = "store_errors" ["command", "reason"], "Store commands that failed, by command and reason";
     reloads: Labelled<Counter, 1> = "reloads" ["result"], "Policy reloads by result";
     resolutions: Labelled<Counter, 2> = "resolutions" ["outcome", "source"], "Keys that were resolved or forgotten, by outcome and by who did it";
-    probes: Labelled<Counter, 2> = "probes" ["operation", "result"], "Questions to upstreams about unknown keys, by operation and what they came to";
+    probes: Labelled<Counter, 2> = "probes" ["operation", "result"], "Probes sent to upstreams about unknown outcomes, by operation and result";
     streams: Labelled<Counter, 2> = "streams" ["operation", "end"], "Streams on guarded routes, by operation and how they ended";
-    pub(crate) streams_running: Gauge = "streams_running" [], "Streams whose record is not settled yet";
+    pub(crate) streams_running: Gauge = "streams_running" [], "Streams whose record is not finalized yet";
     renewals: Counter = "lease_renewals" [], "Leases renewed for slow upstream calls";
     pub(crate) reservations_held: Gauge = "reservations_held" [], "Reservations taken and not yet ended";
     open_connections: Gauge = "connections" [], "Open client connections";
     refusals: Refusals = "refused" [], "Connections and requests refused before they reached a route, by reason";
-    pub(crate) forwarded_ignored: Counter = "forwarded_ignored" [], "Requests whose sender said how the client came, and is not among the trusted proxies";
-    pub(crate) generation: Gauge<u64, AtomicU64> = "policy_generation" [], "Number of the policy generation that serves";
+    pub(crate) forwarded_ignored: Counter = "forwarded_ignored" [], "Requests with forwarding headers from a sender that is not a trusted proxy";
+    pub(crate) generation: Gauge<u64, AtomicU64> = "policy_generation" [], "Number of the active policy generation";
     pub(crate) fleet_gateways: Labelled<Gauge, 1> = "fleet_gateways" ["state"], "Gateways that the store lists, by state";
     pub(crate) fleet_differences: Labelled<Gauge, 1> = "fleet_differences" ["can_run_twice"], "Differences between running gateways, by whether they can let a key run twice";
     pub(crate) credential_files_failing: Gauge = "credential_files_failing" [], "Files with a password or token that cannot be used now";
-    pub(crate) store_ready: Gauge = "store_ready" [], "Whether the store is worth asking; 0 also while calls are held back";
-    pub(crate) store_heartbeats: Gauge<u64, AtomicU64> = "store_heartbeats" [], "Heartbeats of all gateways that the store remembers; a fall is lost memory";
-    pub(crate) store_reconnects: Counter = "store_reconnects" [], "Connections to the store that were made anew";
+    pub(crate) store_ready: Gauge = "store_ready" [], "Whether the store is available; also 0 while calls to it are held back";
+    pub(crate) store_heartbeats: Gauge<u64, AtomicU64> = "store_heartbeats" [],
+        "Heartbeats of all gateways that the store remembers; a decrease means that the store lost \
+         data";
+    pub(crate) store_reconnects: Counter = "store_reconnects" [], "Reconnections to the store";
     pub(crate) unauthorized: Counter = "admin_unauthorized" [], "Calls of the admin API without the right token";
-    pub(crate) telemetry_dropped: Labelled<Counter, 1> = "telemetry_dropped" ["kind"], "Lines of the access log and batches of spans that nobody took, by kind";
+    pub(crate) telemetry_dropped: Labelled<Counter, 1> = "telemetry_dropped" ["kind"], "Access log lines and batches of spans that were dropped, by kind";
 }
 
 impl Metrics {
@@ -172,12 +174,8 @@ impl Metrics {
     /// `by_operation` adds the operation label to the step durations.
     pub(crate) fn with_steps(by_operation: bool) -> Self {
         let mut registry = Registry::with_prefix(PREFIX);
-        let build: Labelled<Gauge, 1> = Registered::registered(
-            &mut registry,
-            "build_info",
-            "The version that runs",
-            ["version"],
-        );
+        let build: Labelled<Gauge, 1> =
+            Registered::registered(&mut registry, "build_info", "The running version", ["version"]);
         build.of([env!("CARGO_PKG_VERSION")]).set(1);
         let metrics = Self::register(registry, by_operation);
         // Export zeros from the start, so that alerts see the first violation as an increase.

@@ -40,8 +40,8 @@ impl ProxyWatch {
             return None;
         };
         let evidence = format!(
-            "Outcomes are unknown because {name} answered {status} instead of your API, and did not say whether \
-             it had sent the request."
+            "Outcomes are unknown because {name} responded with {status} instead of your API, and \
+             did not say whether it had sent the request."
         );
         let problem =
             CurrentProblem::new(Severity::Warning, "proxy-hides-outcome", evidence, ADVICE);

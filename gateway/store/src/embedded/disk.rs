@@ -189,7 +189,7 @@ fn unchecked_warning(path: &Path, unchecked: &UncheckedTables) -> Vec<String> {
         return Vec::new();
     }
     vec![format!(
-        "the store at {} is large: {} tables ({} bytes) were not checked as a whole at start, \
+        "the store at {} is large: {} tables ({} bytes) were not checked as a whole at startup, \
          and are checked block by block when they are read",
         path.display(),
         unchecked.tables,

@@ -121,8 +121,8 @@ impl SpaceMonitor {
         let free = self.free()?;
         (free < self.free_bytes_min).then(|| {
             format!(
-                "the disk is full: {free} bytes are free, and {} are kept for ending what runs \
-                 (store at {})",
+                "the disk is full: {free} bytes are free, and {} are reserved for finishing \
+                 running requests (store at {})",
                 self.free_bytes_min,
                 self.path.display()
             )
@@ -140,8 +140,8 @@ impl SpaceMonitor {
         }
         (!self.needs.are_met(free, reserve)).then(|| {
             format!(
-                "the disk is full: {free} bytes are free; {reserve} are kept for ending what runs, and \
-                 {} for rewriting tables (store at {})",
+                "the disk is full: {free} bytes are free; {reserve} are reserved for finishing \
+                 running requests, and {} for rewriting tables (store at {})",
                 self.needs.compaction,
                 self.path.display()
             )

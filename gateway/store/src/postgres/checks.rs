@@ -195,7 +195,8 @@ impl Facts {
         warn(self.waits_for_standby, WAITS_FOR_STANDBY);
         warn(
             self.session.is_read_only,
-            "PostgreSQL is read-only (default_transaction_read_only): only finished requests are answered",
+            "PostgreSQL is read-only (default_transaction_read_only): only retries of finished \
+             requests are served",
         );
         warn(
             !self.has_full_page_writes && !requirements.durable,
@@ -207,8 +208,9 @@ impl Facts {
             "PostgreSQL has autovacuum = off: the table grows without a limit",
         );
         warnings.extend(self.public_roles.iter().map(|roles| format!(
-            "the table oncegate_store is open to {roles}: clients of a data API such as Supabase's can read \
-             answers or delete records; run REVOKE ALL ON oncegate_store FROM PUBLIC, {roles}"
+            "the table oncegate_store is open to {roles}: clients of a data API such as Supabase's \
+             can read responses or delete records; run REVOKE ALL ON oncegate_store FROM PUBLIC, \
+             {roles}"
         )));
         warnings
     }

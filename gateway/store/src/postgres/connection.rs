@@ -57,7 +57,7 @@ impl Failure {
     }
 
     pub(super) fn timed_out(certainty: Certainty) -> Self {
-        Self::new(ErrorKind::TimedOut, certainty, "PostgreSQL did not answer in time")
+        Self::new(ErrorKind::TimedOut, certainty, "PostgreSQL did not respond in time")
     }
 
     /// `certainty` counts unless the server says that it has rolled the statement back.

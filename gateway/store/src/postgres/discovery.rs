@@ -162,8 +162,9 @@ impl Survey {
             .filter(takes_writes)
             .find(|other| !other.is_same_server(current))?;
         Some(format!(
-            "a second primary of PostgreSQL answers at {}, and this gateway does not use it: if another gateway \
-             does, a key can run at both. Stop the former primary, or make it a standby",
+            "a second primary of PostgreSQL responds at {}, and this gateway does not use it: if \
+             another gateway does, a key can run at both. Stop the former primary, or make it a \
+             standby",
             other.server
         ))
     }

@@ -192,7 +192,7 @@ impl Monitor {
             |failure: Failure| format!("the connection to {server} was lost: {}", failure.message);
         let mut facts = Facts::read(connection, limit).await.map_err(lost)?;
         if facts.started != current.facts.started {
-            return Err(format!("another PostgreSQL now answers at {server}"));
+            return Err(format!("another PostgreSQL now responds at {server}"));
         }
         self.clock.observe(sent, facts.clock);
         facts.check(self.requirements)?;
@@ -209,7 +209,7 @@ impl Monitor {
         let opening = (0..link.missing()).map(|_| async {
             match connect(&self.database, &current.server).await {
                 Ok((_, facts)) if facts.started != current.facts.started => {
-                    Some(Filling::Incomplete("another server answers at this address".to_owned()))
+                    Some(Filling::Incomplete("another server responds at this address".to_owned()))
                 }
                 Ok((connection, facts)) if facts.session != current.facts.session => {
                     let (server, lineage) = (current.server.clone(), current.lineage);

@@ -21,9 +21,10 @@ use crate::{Certainty, ErrorKind, Health};
 const CONNECTIONS: usize = 4;
 /// How often the monitor checks the server.
 pub(super) const CHECK_EVERY: Duration = Duration::from_secs(1);
-pub(super) const WAITS_FOR_STANDBY: &str = "PostgreSQL waits for a synchronous standby that does not answer: \
-                                            nothing is sent upstream until it does";
-const OVERDUE: &str = "PostgreSQL has not answered a write in time; further writes are held back";
+pub(super) const WAITS_FOR_STANDBY: &str = "PostgreSQL waits for a synchronous standby that does \
+                                            not respond: nothing is sent upstream until it does";
+const OVERDUE: &str =
+    "PostgreSQL has not responded to a write in time; further writes are held back";
 
 pub(super) struct Pool {
     /// `store.timeout`

@@ -326,7 +326,7 @@ impl ClusterInner {
 
 fn parse_map(reply: &Value, source: &Address) -> Result<SlotMap, String> {
     let map = SlotMap::read(reply, source)
-        .ok_or_else(|| format!("{source} gave an answer that no node of a cluster gives"))?;
+        .ok_or_else(|| format!("{source} gave a response that no node of a cluster gives"))?;
     match map.primaries().is_empty() {
         true => Err(format!("{source} knows no primary")),
         false => Ok(map),

@@ -127,7 +127,7 @@ pub(super) async fn query_once(
     };
     tokio::time::timeout(timeout, query)
         .await
-        .map_err(|_| format!("{address} did not answer within {timeout:?}"))?
+        .map_err(|_| format!("{address} did not respond within {timeout:?}"))?
 }
 
 /// Logs in on a stream, and again whenever the password changes. Keeps the connection open while it is idle.

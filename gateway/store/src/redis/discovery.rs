@@ -65,7 +65,7 @@ impl PrimaryLocator {
                 let mut latest = latest.lock();
                 if let Err(known) = latest.observe(info.epoch, Instant::now()) {
                     return Err(format!(
-                        "the sentinels that answer still name {} as the primary {primary:?} \
+                        "the sentinels that respond still name {} as the primary {primary:?} \
                          (decision {}), and decision {known} has replaced it",
                         info.address, info.epoch
                     ));
@@ -161,7 +161,7 @@ async fn query_sentinel(
     command: &Cmd,
 ) -> Result<PrimaryInfo, String> {
     let reply = query_once(server, sentinel, &server.sentinel_login, command).await?;
-    parse_primary(reply).ok_or_else(|| format!("{sentinel} gave an answer that no sentinel gives"))
+    parse_primary(reply).ok_or_else(|| format!("{sentinel} gave a response that no sentinel gives"))
 }
 
 /// Parses the reply to `SENTINEL MASTER`: alternating names and values.

@@ -273,7 +273,7 @@ impl Node {
                 .await
                 .map_err(CallFailure::into_error)?;
             redis::from_redis_value::<u64>(reply).map_err(|error| {
-                Error::unavailable("Redis answered WAIT with no number").because(error)
+                Error::unavailable("Redis responded to WAIT without a number").because(error)
             })
         };
         let acknowledged = deadline
@@ -480,7 +480,7 @@ impl<'a> SendSnapshot<'a> {
 }
 
 fn timed_out(timeout: Duration, silent: bool) -> CallFailure {
-    let message = format!("no answer from Redis within {timeout:?}");
+    let message = format!("no response from Redis within {timeout:?}");
     let error = Error::new(ErrorKind::TimedOut, Certainty::MaybeApplied, message);
     CallFailure { error, ends_connection: silent, no_script: false, redirect: None }
 }
@@ -773,7 +773,7 @@ impl Supervisor {
 }
 
 fn no_answer(address: &Address, timeout: Duration) -> String {
-    format!("Redis at {address} did not answer within {timeout:?}")
+    format!("Redis at {address} did not respond within {timeout:?}")
 }
 
 #[cfg(test)]

@@ -56,7 +56,7 @@ impl Publisher {
                 (failed.error, failed.ends_connection)
             }
             Err(_elapsed) => {
-                let message = format!("no answer to PUBLISH within {:?}", server.timeout);
+                let message = format!("no response to PUBLISH within {:?}", server.timeout);
                 (Error::new(ErrorKind::TimedOut, Certainty::MaybeApplied, message), true)
             }
         };

@@ -54,7 +54,7 @@ impl Subscriptions {
             Ok(Ok(Ok(()))) => Ok(watch),
             Ok(Ok(Err(error))) => Err(error),
             Ok(Err(_gone)) => Err(Error::closed()),
-            Err(_elapsed) => Err(Error::unavailable("no answer to a subscription in time")),
+            Err(_elapsed) => Err(Error::unavailable("no response to a subscription in time")),
         }
     }
 

@@ -40,7 +40,7 @@ impl ScriptReply {
         match bytes.starts_with(number) {
             true => Ok(Self { bytes, record }),
             false => {
-                Err(Error::unavailable("Redis gave the answer to another call").maybe_applied())
+                Err(Error::unavailable("Redis gave the response to another call").maybe_applied())
             }
         }
     }
@@ -66,7 +66,7 @@ impl ScriptReply {
     pub(super) fn invalid_error(&self) -> Error {
         let also = if self.record.is_some() { " and a record" } else { "" };
         let message = format!(
-            "Redis gave an answer that the script cannot give: {} bytes{also}",
+            "Redis gave a response that the script cannot give: {} bytes{also}",
             self.bytes().len()
         );
         Error::new(ErrorKind::Corrupt, Certainty::MaybeApplied, message)
@@ -311,11 +311,11 @@ fn without_known_code(error: RedisError) -> CallFailure {
         (ErrorKind::Unavailable, true, "the connection to Redis broke")
     } else if error.kind() == RedisErrorKind::Parse {
         // Not `Corrupt`: a truncated reply also gives a parse error.
-        (ErrorKind::Unavailable, true, "Redis sent an incomplete or invalid answer")
+        (ErrorKind::Unavailable, true, "Redis sent an incomplete or invalid response")
     } else if error.kind() == RedisErrorKind::AuthenticationFailed {
         (ErrorKind::Denied, true, "Redis did not accept the user name and password")
     } else {
-        (ErrorKind::Unavailable, false, "Redis answered with an error")
+        (ErrorKind::Unavailable, false, "Redis responded with an error")
     };
     let error = Error::new(kind, Certainty::MaybeApplied, message).because(error);
     CallFailure { error, ends_connection, no_script: false, redirect: None }

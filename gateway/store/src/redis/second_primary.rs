@@ -41,8 +41,9 @@ impl SecondPrimary {
             };
         }
         self.is_there.then(|| format!(
-            "a second primary of Redis answers new connections to {address}, and this gateway does not use it: if \
-             another gateway does, a key can run at both. Stop the former primary, or make it a replica"
+            "a second primary of Redis accepts new connections to {address}, and this gateway does \
+             not use it: if another gateway does, a key can run at both. Stop the former primary, \
+             or make it a replica"
         ))
     }
 }

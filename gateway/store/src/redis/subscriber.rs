@@ -151,7 +151,7 @@ impl SubscriberTask {
             Ok(Err(error)) => classify_pubsub(error),
             Err(_elapsed) => {
                 self.disconnect();
-                return Err(Error::unavailable("no answer to a subscription in time"));
+                return Err(Error::unavailable("no response to a subscription in time"));
             }
         };
         if failed.ends_connection {

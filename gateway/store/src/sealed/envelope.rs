@@ -103,7 +103,7 @@ pub(super) fn seal_bytes(
     let msg = smaller.as_deref().unwrap_or(plain);
     let sealed = cipher(key).encrypt(&XNonce::from(nonce), Payload { msg, aad: &aad });
     let sealed = sealed.map_err(|_| {
-        Error::new(ErrorKind::Refused, Certainty::NotApplied, "the answer is too large to seal")
+        Error::new(ErrorKind::Refused, Certainty::NotApplied, "the response is too large to seal")
     })?;
     body.extend_from_slice(&nonce);
     body.extend_from_slice(&sealed);
@@ -117,23 +117,23 @@ pub(super) fn open(
     kind: AnswerKind,
     sealed: &Answer,
 ) -> Result<Answer, String> {
-    let parts = Envelope::read(&sealed.body).ok_or("its sealed answer is damaged")?;
+    let parts = Envelope::read(&sealed.body).ok_or("its sealed response is damaged")?;
     let Some(key) = ring.named(parts.name) else {
         let name = String::from_utf8_lossy(parts.name);
-        return Err(format!("its answer is sealed with {name:?}, a key that is not configured"));
+        return Err(format!("its response is sealed with {name:?}, a key that is not configured"));
     };
     let opened = parts.decrypt(key, &binding(kind, id)).ok_or_else(|| {
         let name = key.name();
         format!(
-            "its answer does not open with the key {name:?}: it was changed, it belongs to \
-             another record, or the key is another one of that name"
+            "its response cannot be decrypted with the key {name:?}: it was changed, it belongs to \
+             another record, or it was sealed with a different key of that name"
         )
     })?;
     let plain = if parts.compressed { decompressed(&opened) } else { Some(opened) };
     let answer = plain.and_then(|plain| decode_answer(&plain));
     answer
         .filter(|answer| !is_sealed(answer))
-        .ok_or_else(|| "its answer opens, and makes no sense".to_owned())
+        .ok_or_else(|| "its response was decrypted, but is malformed".to_owned())
 }
 
 /// The parts of an envelope.

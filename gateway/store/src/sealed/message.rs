@@ -68,8 +68,8 @@ pub(super) fn open(
         .ok_or_else(|| format!("it is sealed with {:?}, a key that is not configured", name()))?;
     envelope.decrypt(key, binding).ok_or_else(|| {
         format!(
-            "it does not open with the key {:?}: it was changed, it belongs to another channel, \
-             or the key is another one of that name",
+            "it cannot be decrypted with the key {:?}: it was changed, it belongs to another \
+             channel, or it was sealed with a different key of that name",
             name()
         )
     })

@@ -206,7 +206,7 @@ async fn an_endless_a_stalled_and_an_oversized_answer_end_at_their_limits() {
     let small = format!("{}[plugin_limits]\ncomponent_size = \"64KiB\"", pin(b""));
     for (component, code, reason) in [
         (format!("oci://{fine}/key@{}", digest(b"")), 1, "the limit of a manifest"),
-        (format!("oci://{failing}/key@{}", digest(b"")), 1, "answered 500"),
+        (format!("oci://{failing}/key@{}", digest(b"")), 1, "responded with 500"),
         (format!("http://{fine}/key.wasm"), 1, "more than 65536 bytes"),
         (site.registry.publish(&[0; 65537]), 2, "has 65537 bytes"),
     ] {

@@ -137,7 +137,7 @@ async fn order(
     let mut orders = payments.orders.lock();
     orders.requests += 1;
     if let Some(order) = ids.iter().find_map(|id| orders.by_receipt_id.get(*id)) {
-        tracing::info!("the receipt is stored already: answering without a new order");
+        tracing::info!("the receipt is stored already: responding without a new order");
         let Order { receipts, answer } = order.clone();
         return (StatusCode::CREATED, [(RECEIPT, receipts)], Json(answer)).into_response();
     }

@@ -48,7 +48,7 @@ pub(super) fn print(
         )),
     }
     let store = policy.store.as_deref().unwrap_or(
-        "./data, in the folder from which you start the gateway, unless store.url is set.",
+        "./data, in the directory from which you start the gateway, unless store.url is set.",
     );
     writeln!(out, "The records are kept in {store}")?;
     if policy.has_secret {
@@ -100,9 +100,10 @@ pub(super) fn print(
         )?,
         None => writeln!(
             out,
-            "In another terminal, see that your application answers through the gateway. Then watch how\n\
-             guarded requests end: a first one is `fresh`, and its repeat is `replayed`.\n\n  \
-             curl -i {}\n  oncegate keys tail --config {config}",
+            "In another terminal, see that your application responds through the gateway. Then \
+             watch how\n\
+             guarded requests end: a first one is `fresh`, and its repeat is `replayed`.\n\n  curl \
+             -i {}\n  oncegate keys tail --config {config}",
             shell_word(&format!("http://{address}/"))
         )?,
     }

@@ -57,7 +57,7 @@ What identifies a caller? A header and a cookie may be combined, with a comma.
   authorization  the header Authorization, with a token that does not change between retries
   header:NAME    another header, such as header:X-Api-Key
   cookie:NAME    a cookie that a browser has before it signs in, such as cookie:csrftoken
-  anyone         nobody signs in, and callers may see each other's answers",
+  anyone         nobody signs in, and callers may see each other's responses",
     choices: None,
     example: "authorization",
     has_default: false,

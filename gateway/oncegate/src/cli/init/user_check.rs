@@ -10,14 +10,15 @@ use crate::cli::failure::Failure;
 
 #[derive(Args)]
 pub(super) struct UserOptions {
-    /// With `--caller jwt`: your OpenID provider, exactly as its tokens have it in `iss`.
+    /// With `--caller jwt`: your OpenID provider, exactly as it appears in the `iss` claim of its
+    /// tokens.
     #[arg(long, value_name = "URL")]
     issuer: Option<String>,
-    /// With `--caller jwt`: what the tokens for your API have in `aud`. Join several with commas.
+    /// With `--caller jwt`: the `aud` claim of the tokens for your API. Join several with commas.
     #[arg(long, value_name = "AUDIENCE")]
     audience: Option<String>,
-    /// For other tokens and for session cookies: an endpoint that answers a GET with the signed-in user
-    /// as JSON. A path of your application, such as /me, or a URL.
+    /// For other tokens and for session cookies: an endpoint that responds to a GET with the
+    /// signed-in user as JSON. A path of your application, such as /me, or a URL.
     #[arg(long, value_name = "ENDPOINT")]
     userinfo: Option<String>,
     /// The field of that JSON which identifies the user, such as /user/id. The default is /id, or /sub

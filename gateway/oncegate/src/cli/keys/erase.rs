@@ -17,11 +17,11 @@ const NO_ROUTE: &str = "-";
 pub(super) const EXAMPLES: &str = "\
 Examples:
   oncegate keys erase --config policies/ --scope - < credential.txt
-      Counts the stored answers of the caller with this scope. Changes nothing.
+      Counts the stored responses of the caller with this scope. Changes nothing.
   oncegate keys erase --config policies/ --like IDENTITY --apply --by ana --note DSR-17
-      Erases all answers of the caller who has this record. Retries get 409 answer-not-kept.
+      Erases all responses of the caller who owns this record. Retries get 409 answer-not-kept.
 
-Exit codes: 0 done; 1 not reached, or the store failed; 2 invalid; 3 no such record, or answers of
+Exit codes: 0 done; 1 not reached, or the store failed; 2 invalid; 3 no such record, or responses of
 the caller may remain: the output says where.";
 
 #[derive(Args)]
@@ -33,13 +33,14 @@ pub(super) struct Erase {
     /// from standard input.
     #[arg(long)]
     scope: Option<String>,
-    /// The caller who has this record.
+    /// The caller to whom this record belongs.
     #[arg(long, value_name = "IDENTITY")]
     like: Option<String>,
-    /// Only the execution that has this record.
+    /// Only the execution to which this record belongs.
     #[arg(long, value_name = "IDENTITY")]
     record: Option<String>,
-    /// All answers that name no caller, whoever's they are. Releases up to 0.2.0 store such answers.
+    /// All stored responses that do not identify their caller, whoever that was. Releases up to
+    /// 0.2.0 store such responses.
     #[arg(long)]
     unlabelled: bool,
     /// Only records of this operation.
@@ -48,7 +49,7 @@ pub(super) struct Erase {
     /// Erase. Without this, the command only counts.
     #[arg(long, requires = "by")]
     apply: bool,
-    /// Who erases, for the audit log.
+    /// Who erases the responses, for the audit log.
     #[arg(long)]
     by: Option<String>,
     /// Why, for the audit log.
@@ -81,7 +82,7 @@ impl Erase {
         let gaps = self.gaps(&total);
         match self.apply && !gaps.is_empty() {
             true => Err(Failure::UnexpectedState(format!(
-                "answers of the caller may remain: {}",
+                "responses of the caller may remain: {}",
                 gaps.join("; ")
             ))),
             false => Ok(()),
@@ -95,7 +96,7 @@ impl Erase {
             (self.found_nobody(total), "no record has this scope"),
             (total.running > 0, "executions may still be running, so run the command again later"),
             (has_uncovered(total), "some operations are not covered"),
-            (is_search && total.unlabelled > 0, "some answers have no label"),
+            (is_search && total.unlabelled > 0, "some responses have no label"),
             (is_search && total.unreadable > 0, "some records are unreadable"),
         ];
         gaps.into_iter().filter_map(|(applies, gap)| applies.then_some(gap)).collect()
@@ -126,7 +127,10 @@ impl Erase {
             writeln!(out, "{records:>7}  {operation}")?;
         }
         if *running > 0 {
-            writeln!(out, "Still running: {running}. These executions may store an answer later.")?;
+            writeln!(
+                out,
+                "Still running: {running}. These executions may store a response later."
+            )?;
         }
         if self.found_nobody(total) {
             writeln!(
@@ -149,26 +153,27 @@ impl Erase {
         if has_uncovered(total) && !names.is_empty() {
             writeln!(
                 out,
-                "Not covered: {}. There the scope is shared, takes other values, or may be narrowed \
-                 by a plugin.\n  Name one of the caller's records there: --like IDENTITY, or --record \
-                 IDENTITY for a shared scope.\n  If the caller does not use them, erase each other \
-                 operation with --operation NAME.",
+                "Not covered: {}. In these operations the scope is shared, takes other values, or \
+                 may be narrowed by a plugin.\n  Name one of the caller's records there: --like \
+                 IDENTITY, or --record IDENTITY for a shared scope.\n  If the caller does not use \
+                 them, erase each other operation with --operation NAME.",
                 names.join(", ")
             )?;
         }
         if *unlabelled > 0 && self.record.is_none() {
             writeln!(
                 out,
-                "Answers without a label: {unlabelled}. An earlier release stored them, and they may be \
-                 anybody's.\n  To erase all of them: oncegate keys erase --unlabelled [--operation NAME] \
-                 --apply --by NAME\n  To erase one that `oncegate keys get` has found: --record IDENTITY"
+                "Responses without a label: {unlabelled}. An earlier release stored them, and they \
+                 may be anybody's.\n  To erase all of them: oncegate keys erase --unlabelled \
+                 [--operation NAME] --apply --by NAME\n  To erase one that `oncegate keys get` has \
+                 found: --record IDENTITY"
             )?;
         }
         if *unreadable > 0 && self.record.is_none() {
             writeln!(
                 out,
-                "Unreadable records: {unreadable}. They may hold answers. Ask a gateway that has their \
-                 sealing key and the latest release."
+                "Unreadable records: {unreadable}. They may hold responses. Ask a gateway that has \
+                 their sealing key and the latest release."
             )?;
         }
         match total.applied {

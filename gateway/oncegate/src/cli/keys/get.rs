@@ -19,7 +19,7 @@ pub(super) struct Get {
     /// The operation of the route.
     #[arg(long, requires = "key")]
     operation: Option<String>,
-    /// The value of the route's scope header or cookie; left out where the scope is shared. `-` reads a
+    /// The value of the route's scope header or cookie; omit it if the scope is shared. `-` reads a
     /// line from standard input.
     #[arg(long, requires = "key")]
     scope: Option<String>,
@@ -79,13 +79,13 @@ fn print_record(out: &mut dyn Write, record: &Record) -> std::io::Result<()> {
     match &record.answer {
         Some(AnswerSummary::Kept { status, headers, body_bytes, .. }) => {
             let headers = headers.join(", ");
-            writeln!(out, "answer       status {status}, {body_bytes} bytes, headers: {headers}")?;
+            writeln!(out, "response     status {status}, {body_bytes} bytes, headers: {headers}")?;
         }
         Some(AnswerSummary::NotKept { status: Some(status), .. }) => {
-            writeln!(out, "answer       status {status}, not kept")?
+            writeln!(out, "response     status {status}, not kept")?
         }
         Some(AnswerSummary::NotKept { status: None, .. }) => {
-            writeln!(out, "answer       not known")?
+            writeln!(out, "response     not known")?
         }
         None => {}
     }

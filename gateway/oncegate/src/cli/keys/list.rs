@@ -30,10 +30,10 @@ enum StateFilter {
 pub(super) struct List {
     #[command(flatten)]
     admin: AdminClient,
-    /// Which records.
+    /// Which records to list.
     #[arg(long, value_enum, default_value = "unknown")]
     state: StateFilter,
-    /// How many at most.
+    /// The maximum number of records to list.
     #[arg(long, default_value_t = 100)]
     limit: usize,
     /// List all of them, without a limit.
@@ -52,7 +52,7 @@ pub(super) struct List {
     /// Only outcomes that became unknown before this time.
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     until: Option<SystemTime>,
-    /// Which unknown outcomes come first. The oldest unless given.
+    /// Which unknown outcomes come first. The default is the oldest.
     #[arg(long, value_parser = ["oldest", "newest", "expiring"])]
     order: Option<String>,
 }

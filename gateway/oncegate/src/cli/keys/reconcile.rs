@@ -64,55 +64,62 @@ nothing was changed; 3 a record changed meanwhile.";
 pub(super) struct Reconcile {
     #[command(flatten)]
     admin: AdminClient,
-    /// The keys that the upstream has executed: one a line, CSV, TSV or JSON. `-` reads standard input.
+    /// The keys that the upstream has executed: one per line, CSV, TSV or JSON. `-` reads standard
+    /// input.
     file: PathBuf,
-    /// The column or JSON member with the keys: its name, or its number from 1. With 0, each whole line
-    /// is a key. Needed only if the file does not show it.
+    /// The column or JSON field with the keys: its name, or its number from 1. With 0, each whole
+    /// line is a key. Needed only if the column cannot be detected from the file.
     #[arg(long)]
     column: Option<String>,
-    /// Settle only records of this operation.
+    /// Resolve only records of this operation.
     #[arg(long)]
     operation: Option<String>,
-    /// The file has keys of --operation only. The same key in another operation is then no conflict.
+    /// The file contains only keys of --operation. The same key in another operation then does not
+    /// count as a conflict.
     #[arg(long, requires = "operation")]
     single_operation: bool,
     /// Free the keys that are not in the file, so that their retries RUN. The file must have every key
     /// that the upstream executed for --operation from --since to --until.
     #[arg(long, requires_all = ["operation", "since", "until"])]
     others_never_happened: bool,
-    /// Free only requests of this kind, such as 'POST /orders/{id}/pay': the file has all of them that ran.
-    /// May be repeated. `all` stands for every kind. Unless given, the kinds of which the file has a request.
+    /// Free only requests of this kind, such as 'POST /orders/{id}/pay'. The file must contain
+    /// every such request that ran. May be repeated. `all` stands for every kind. The default is
+    /// each kind of which the file contains at least one request.
     #[arg(long, value_name = "KIND", value_parser = parse_kind, requires = "others_never_happened")]
     covers: Vec<String>,
-    /// From when the file is complete: 2027-01-31T03:00:00Z, or 90m for 90 minutes ago.
+    /// The start of the period that the file covers completely: 2027-01-31T03:00:00Z, or 90m for 90
+    /// minutes ago.
     #[arg(long, value_name = "TIME", value_parser = parse_time, requires = "others_never_happened")]
     since: Option<SystemTime>,
-    /// Up to when the file is complete, as a time with its zone. At the latest, this is when the export
-    /// began.
+    /// The end of the period that the file covers completely, as a time with its zone. It must not
+    /// be later than the start of the export.
     #[arg(long, value_name = "TIME", value_parser = parse_absolute_time, requires = "others_never_happened")]
     until: Option<SystemTime>,
-    /// How long the upstream may still work on a request after its outcome became unknown. Unless
-    /// given, the longer of the route's upstream timeout and its probe.after; if the request's gateway
-    /// has lost its lease, one upstream timeout more.
+    /// How long the upstream may still work on a request after its outcome became unknown. The
+    /// default is the longer of the route's upstream timeout and its probe.after. If the request's
+    /// gateway lost its lease, one more upstream timeout is added.
     #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
     #[arg(requires = "others_never_happened")]
     after: Option<Duration>,
-    /// How many keys the upstream has counted for this export, empty ones included. A file with another
-    /// number is refused.
+    /// How many keys the upstream has counted for this export, empty ones included. A file with a
+    /// different number of keys is refused.
     #[arg(long, value_name = "N")]
     expect_keys: Option<u64>,
-    /// Complete records although the store has some of an earlier release, whose keys cannot be compared.
-    /// If another caller has used the same key there, a request that never ran becomes completed.
+    /// Mark records as completed even though the store contains records from an earlier release,
+    /// whose keys cannot be compared. If another caller used the same key in one of those records,
+    /// a request that never ran is marked as completed.
     #[arg(long)]
     accept_unlabelled: bool,
     /// Free keys although exactly N rows of the file are unexplained. If such a row is a damaged key,
     /// that key runs twice. Run the command without this first: it shows the rows.
     #[arg(long, value_name = "N", requires = "others_never_happened")]
     accept_unexplained: Option<u64>,
-    /// Free keys although the file looks incomplete. An executed key that it lacks runs twice.
+    /// Free keys although the file looks incomplete. An executed key that is missing from the file
+    /// runs twice.
     #[arg(long, requires = "others_never_happened")]
     trust_file: bool,
-    /// List every record that is left and every unexplained row, not only ten of each kind.
+    /// List every record that stays unresolved and every unexplained row, not only ten of each
+    /// kind.
     #[arg(long)]
     all: bool,
     /// Resolve the records. Without this, the command only shows what it would do.
@@ -121,7 +128,7 @@ pub(super) struct Reconcile {
     /// Who resolves them, for the audit log.
     #[arg(long)]
     by: Option<String>,
-    /// How it is known, for the audit log. The name of the file unless given.
+    /// How you know the outcomes, for the audit log. The default is the name of the file.
     #[arg(long)]
     note: Option<String>,
 }

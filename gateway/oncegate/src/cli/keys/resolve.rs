@@ -21,25 +21,25 @@ pub(super) struct Resolve {
     admin: AdminClient,
     /// 64 hexadecimal digits. `-` reads many records from standard input, as `keys list` prints them.
     identity: String,
-    /// How it ended.
+    /// How the execution ended.
     #[arg(value_enum)]
     outcome: Outcome,
-    /// Who says so, for the audit log. Your login name unless given.
+    /// Who resolves the record, for the audit log. The default is your login name.
     #[arg(long)]
     by: Option<String>,
-    /// How it is known, for the audit log.
+    /// How the outcome is known, for the audit log.
     #[arg(long)]
     note: Option<String>,
     /// Only if the record still has this fence.
     #[arg(long)]
     fence: Option<u64>,
-    /// The status of the answer, with `completed`.
+    /// The status of the response, with `completed`.
     #[arg(long)]
     status: Option<u16>,
-    /// A header line of the answer, as `Name: value`; may be repeated.
+    /// A header line of the response, as `Name: value`; may be repeated.
     #[arg(long, value_name = "LINE", requires = "status")]
     header: Vec<String>,
-    /// The body of the answer; `@FILE` reads it from a file.
+    /// The body of the response; `@FILE` reads it from a file.
     #[arg(long, requires = "status")]
     body: Option<String>,
 }
@@ -50,7 +50,7 @@ pub(super) struct Forget {
     admin: AdminClient,
     /// 64 hexadecimal digits.
     identity: String,
-    /// Who wants it gone, for the audit log. Your login name unless given.
+    /// Who removes the record, for the audit log. The default is your login name.
     #[arg(long)]
     by: Option<String>,
     /// Why, for the audit log.
@@ -83,10 +83,10 @@ impl Resolve {
         let now = match self.outcome {
             Outcome::NeverHappened => "free: the next request with this key runs",
             Outcome::Completed if self.status.is_some() => {
-                "completed: the next request with this key gets the answer"
+                "completed: the next request with this key gets the response"
             }
             Outcome::Completed => {
-                "completed, the answer not kept: the next request with this key is told so"
+                "completed, without a stored response: the next request with this key is told so"
             }
         };
         change(&self.admin, &format!("/keys/{}/resolve", self.identity), &request, now).await

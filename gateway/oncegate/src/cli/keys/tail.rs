@@ -14,10 +14,10 @@ use crate::cli::failure::Failure;
 pub(super) struct Tail {
     #[command(flatten)]
     admin: AdminClient,
-    /// How many of the latest to begin with, up to 1000.
+    /// How many recent requests to print first, up to 1000.
     #[arg(short = 'n', long, default_value_t = 10)]
     lines: usize,
-    /// Stop after these.
+    /// Stop after the recent requests, instead of waiting for new ones.
     #[arg(long)]
     once: bool,
 }

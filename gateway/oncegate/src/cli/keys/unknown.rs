@@ -46,7 +46,10 @@ fn print(out: &mut dyn Write, totals: &UnknownTotals) -> std::io::Result<()> {
     }
     if let Some(UnknownEntry { expires_at: at, identity, .. }) = &totals.first_to_expire {
         writeln!(out, "first to expire  {}, in {}: {identity}", or_dash(at), between(now, at))?;
-        writeln!(out, "                 Settle it before then. Afterwards a retry may run again.")?;
+        writeln!(
+            out,
+            "                 Resolve it before then. Afterwards a retry may run again."
+        )?;
     }
     for problem in &totals.problems {
         problem_line::print(out, problem)?;

@@ -16,12 +16,13 @@ use oncegate_server::internal::refusals::{self, SampleRefusal};
 
 const STATUS: (&str, &str) = (
     "Idempotency-Status",
-    "What the gateway did, such as `fresh` (executed now), `replayed` (the answer of an earlier execution) or `unknown` (it may have run).",
+    "What the gateway did, such as `fresh` (executed now), `replayed` (the response of an earlier \
+     execution) or `unknown` (it may have run).",
 );
 
 const ON_ANSWERS: [(&str, &str); 4] = [
     STATUS,
-    ("Idempotent-Replayed", "`true` on a stored answer."),
+    ("Idempotent-Replayed", "`true` on a stored response."),
     ("Idempotency-Completed", "On a replay: when the first execution finished, as an HTTP date."),
     ("Idempotency-Expires", "When the key's record expires, as an HTTP date."),
 ];
@@ -85,7 +86,7 @@ fn request_headers(
     }
     if guard.mode == Mode::Enforce && config["retention_ms"].is_null() {
         let retention = format_duration(guard.retention);
-        description += &format!(" A retry within {retention} gets the first answer.");
+        description += &format!(" A retry within {retention} gets the first response.");
     }
     let mut headers = vec![RequestHeader { header: Header { name, description }, is_required }];
     if route.contract.as_ref().is_some_and(|contract| contract.repeatability) {

@@ -13,13 +13,13 @@ pub(super) fn all() -> impl Iterator<Item = Call> {
 
 fn of_gateway() -> Vec<Call> {
     vec![
-        Call::get("/healthz", "health").summary("Whether the process serves").text(
+        Call::get("/healthz", "health").summary("Whether the process is running").text(
             200,
             "text/plain",
             "text",
         ),
         Call::get("/readyz", "ready")
-            .summary("Whether the store answers and the gateway is not draining")
+            .summary("Whether the store responds and the gateway is not draining")
             .text(200, "text/plain", "text"),
         Call::get("/readyz/local", "locallyReady")
             .summary(
@@ -36,37 +36,37 @@ fn of_gateway() -> Vec<Call> {
             .summary("This document")
             .json::<Map<String, Value>>(200, "done"),
         Call::get("/status", "status")
-            .summary("What is being served, and how the store is")
+            .summary("The active routes and policies, and the health of the store")
             .json::<api::Status>(200, "done"),
         Call::get("/fleet", "fleet")
             .summary("The gateways that use the store, and how the running ones differ")
             .json::<api::Fleet>(200, "done; while the store is unavailable, what was last read"),
         Call::post("/reload", "reload")
-            .summary("Read the policy files again")
+            .summary("Hot reload the policy files")
             .request::<api::AuditedRequest>()
             .json::<api::Reload>(200, "done")
             .problem(409, "the gateway was started without files")
-            .problem(422, "refused; the policies before go on"),
+            .problem(422, "refused; the previous policies stay active"),
         Call::post("/drain", "drain")
             .summary("Finish the running requests and stop, as after SIGTERM")
             .request::<api::AuditedRequest>()
             .json::<api::Draining>(200, "the drain has begun"),
         Call::get("/drained", "drained")
-            .summary("Answers when the drain has ended")
+            .summary("Responds when the drain has ended")
             .without_token()
             .text(200, "text/plain", "text")
             .text(503, "text/plain", "no drain began within 10 seconds"),
         Call::post("/recording", "record")
             .summary("Requests to guarded routes as they come")
             .description(
-                "The policies must allow it (`recording.allow`). The answer ends when a limit is \
-                 reached, or when you hang up. Secrets are replaced by stand-ins.",
+                "The policies must allow it (`recording.allow`). The response ends when a limit is \
+                 reached, or when you disconnect. Secrets are replaced by placeholders.",
             )
             .request::<api::RecordingRequest>()
             .text(
                 200,
                 "application/jsonl",
-                "one JSON object a line, as `oncegate plugin run` reads them",
+                "one JSON object per line, as `oncegate plugin run` reads them",
             )
             .problem(400, "a field breaks a rule")
             .problem(409, "the policies do not allow it, or another recording runs"),
@@ -97,7 +97,7 @@ fn of_gateway() -> Vec<Call> {
             .problem(400, "not a name")
             .problem(409, "taken, being made, or no embedded store")
             .problem(507, "the disk is full")
-            .problem(503, "the store does not answer"),
+            .problem(503, "the store does not respond"),
     ]
 }
 
@@ -106,14 +106,14 @@ fn of_records() -> Vec<Call> {
         Call::get("/unknown", "countUnknown")
             .summary("Totals of the unknown outcomes in the store, of all gateways")
             .json::<api::UnknownTotals>(200, "done")
-            .problem(503, "the store does not answer"),
+            .problem(503, "the store does not respond"),
         Call::get("/keys", "listKeys")
             .summary("Records that somebody must look at")
             .description(
-                "With a filter or an order, unknown outcomes are read from their index. \
-                 Otherwise the store is scanned. In a large store an answer may then have fewer \
-                 than `limit` and still a `next`: the store is looked through for some seconds, \
-                 and goes on with the next call.",
+                "With a filter or an order, unknown outcomes are read from their index. Otherwise \
+                 the store is scanned. In a large store a response may then have fewer than \
+                 `limit` and still a `next`: each call scans for a few seconds, and the next call \
+                 continues from there.",
             )
             .query(
                 "state",
@@ -134,18 +134,18 @@ fn of_records() -> Vec<Call> {
                 "the order over all pages; `oldest` if there is only a filter",
                 json!({ "enum": ["oldest", "newest", "expiring"] }),
             )
-            .query("from", "the `next` of an earlier answer, to go on from there", text())
+            .query("from", "the `next` of an earlier response, to continue from there", text())
             .json::<api::RecordList>(200, "done")
             .problem(400, "a parameter breaks a rule")
-            .problem(503, "the store does not answer"),
+            .problem(503, "the store does not respond"),
         Call::post("/keys/find", "findKey")
-            .summary("The record of a key, as a customer names it")
-            .description("A POST, so that the key stands in no log of URLs. It changes nothing.")
+            .summary("The record of a key, looked up by the key that the client sent")
+            .description("A POST, so that the key appears in no log of URLs. It changes nothing.")
             .request::<api::FindRequest>()
             .json::<api::FoundRecord>(200, "done")
             .problem(400, "a field breaks a rule")
             .problem(404, "there is no such record, in this scope")
-            .problem(503, "the store does not answer"),
+            .problem(503, "the store does not respond"),
         Call::post("/keys/labels", "listLabels")
             .summary("Records with the digests of their keys")
             .description(
@@ -155,18 +155,18 @@ fn of_records() -> Vec<Call> {
             .request::<api::LabelsRequest>()
             .json::<api::LabelsPage>(200, "done")
             .problem(400, "a field breaks a rule")
-            .problem(503, "the store does not answer"),
+            .problem(503, "the store does not respond"),
         Call::post("/keys/resolve", "resolveKeys")
             .summary("Give many unknown records one outcome")
             .description(
-                "Each is in the audit log before it is tried. `completed` stores no answer.",
+                "Each is in the audit log before it is tried. `completed` stores no response.",
             )
             .request::<api::ResolveManyRequest>()
             .json::<api::ResolvedMany>(200, "done")
             .problem(400, "a field breaks a rule")
-            .problem(503, "the store does not answer, or the audit log cannot be written"),
+            .problem(503, "the store does not respond, or the audit log cannot be written"),
         Call::post("/keys/erase", "eraseAnswers")
-            .summary("Erase stored answers and kept keys; their operations stay done")
+            .summary("Erase stored responses and kept keys; their operations stay done")
             .description(
                 "One page of a scan of the store. Repeat it with `from` until `next` is null.",
             )
@@ -174,7 +174,7 @@ fn of_records() -> Vec<Call> {
             .json::<api::ErasePage>(200, "done")
             .problem(400, "a field breaks a rule")
             .problem(404, "there is no record of this identity")
-            .problem(503, "the store does not answer, or the audit log cannot be written"),
+            .problem(503, "the store does not respond, or the audit log cannot be written"),
         Call::get("/keys/{identity}", "showKey")
             .summary("One record")
             .identity(
@@ -184,35 +184,39 @@ fn of_records() -> Vec<Call> {
             )
             .json::<api::Record>(200, "done")
             .problem(404, "there is no such record")
-            .problem(503, "the store does not answer"),
+            .problem(503, "the store does not respond"),
         Call::post("/keys/{identity}/resolve", "resolveKey")
-            .summary("Say how an execution with an unknown end has ended")
+            .summary("Resolve an unknown outcome")
             .identity(
-                "SHA-256 of namespace, operation, scope and key; the raw key is nowhere to be \
-                 had",
+                "SHA-256 of namespace, operation, scope and key; the raw key cannot be recovered \
+                 from it",
                 api::SHA256_PATTERN,
             )
             .request::<api::ResolveRequest>()
             .json::<api::ChangedRecord>(200, "done")
             .problem(404, "there is no such record")
-            .problem(409, "the record has moved on; `state` says where to")
-            .problem(503, "the store does not answer"),
+            .problem(409, "the record has changed; `state` is its current state")
+            .problem(503, "the store does not respond"),
         Call::post("/keys/{identity}/forget", "forgetKey")
-            .summary("Remove a record, whatever it says")
+            .summary("Remove a record, whatever its state")
             .description(
                 "The next request with this key runs. Refused while an execution may be under \
                  way.",
             )
             .identity(
-                "SHA-256 of namespace, operation, scope and key; the raw key is nowhere to be \
-                 had",
+                "SHA-256 of namespace, operation, scope and key; the raw key cannot be recovered \
+                 from it",
                 api::SHA256_PATTERN,
             )
             .request::<api::ForgetRequest>()
             .json::<api::ChangedRecord>(200, "done")
             .problem(404, "there is no such record")
-            .problem(409, "it is being executed, or another one by now; `state` says how it is")
-            .problem(503, "the store does not answer"),
+            .problem(
+                409,
+                "the request is running, or the key has been reserved again; `state` is the \
+                 current state",
+            )
+            .problem(503, "the store does not respond"),
     ]
 }
 
@@ -232,15 +236,15 @@ fn of_traffic() -> Vec<Call> {
         Call::get("/activity", "activity")
             .summary("Outcomes, latencies and upstream health of this gateway")
             .description(
-                "From this gateway's memory, so it also answers while the store is away. It \
-                 begins again at a restart.",
+                "From this gateway's memory, so it also responds while the store is unavailable. A \
+                 restart resets it.",
             )
             .query("minutes", "how far back", number(1..=60, 15))
             .json::<api::Activity>(200, "done")
             .problem(400, "a parameter breaks a rule"),
         Call::get("/ledger", "ledger")
             .summary("What was executed and what was saved, by hour, day or in total")
-            .description("Of all gateways that share the store. A few seconds late.")
+            .description("Covers all gateways that share the store, with a delay of a few seconds.")
             .query("hours", "how many, up to now", number(1..=LEDGER_HOURS, 24))
             .query(
                 "by",
@@ -249,12 +253,12 @@ fn of_traffic() -> Vec<Call> {
             )
             .json::<api::Ledger>(200, "done")
             .problem(400, "a parameter breaks a rule")
-            .problem(503, "the store does not answer"),
+            .problem(503, "the store does not respond"),
         Call::get("/shadow", "shadow")
-            .summary("Whether policies that only watch may be enforced")
+            .summary("Whether routes in shadow mode are safe to enforce")
             .query("hours", "how many, up to now", number(1..=LEDGER_HOURS, 168))
             .json::<api::ShadowReport>(200, "done")
             .problem(400, "a parameter breaks a rule")
-            .problem(503, "the store does not answer"),
+            .problem(503, "the store does not respond"),
     ]
 }

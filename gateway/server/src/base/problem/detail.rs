@@ -10,11 +10,12 @@ use super::Problem;
 
 const NOT_EXECUTED: &str = "Nothing was executed.";
 const RETRY: &str = "Nothing was executed. Retry with the same key.";
-const ANSWER_LOST: &str = "The operation was executed, but its answer was lost. It will not be executed \
-                           again. Look up its result.";
-const ANSWER_WITHHELD: &str = "This request was executed before under the name of your signing key. The \
-                               gateway does not check signatures, so it cannot tell that the answer is \
-                               yours. It will not be executed again. Look up its result.";
+const ANSWER_LOST: &str = "The operation was executed, but its response was lost. It will not be \
+                           executed again. Look up its result.";
+const ANSWER_WITHHELD: &str = "This request was executed before under the name of your signing \
+                               key. The gateway does not check signatures, so it cannot tell that \
+                               the response is yours. It will not be executed again. Look up its \
+                               result.";
 const NOT_ALLOWED: &str = "Nothing was executed. The name of the upstream leads to a private address. The \
                            operator of this gateway can allow it in the policy (`allow_addresses`).";
 const UNPROTECTED: &str = "The request may have been executed. This route is not protected: a retry is \
@@ -61,15 +62,15 @@ impl Problem {
                 "This attempt was not executed, but an earlier one may have been. Check your clock, \
                  and look up the result before you send the request with a new key."
             }
-            Self::InProgress { .. } => "Retry later with the same key to get its answer.",
+            Self::InProgress { .. } => "Retry later with the same key to get its response.",
             Self::StillRunning { .. } => {
-                "Its answer will be stored. Retry later with the same key."
+                "Its response will be stored. Retry later with the same key."
             }
             Self::Unconfirmed => {
-                "The operation may have been executed. Retry with the same key: it is executed once, and \
-                 you get its answer."
+                "The operation may have been executed. Retry with the same key: it is executed \
+                 once, and you get its response."
             }
-            Self::Forbidden => "Nothing was executed, and no stored answer was returned.",
+            Self::Forbidden => "Nothing was executed, and no stored response was returned.",
             Self::UpgradeRefused => "Nothing was executed. Send the request without `Upgrade`.",
             Self::ClientStream => {
                 "Nothing was executed. Only calls with one request message are protected."
@@ -78,7 +79,7 @@ impl Problem {
             Self::NoRoute => "No policy has a route for this method, host and path.",
             Self::UpstreamFailed { .. } => UNPROTECTED,
             Self::TooManyKeys { .. } => {
-                "Nothing was executed. Keys that were used before still get their answers."
+                "Nothing was executed. Keys that were used before still get their responses."
             }
             Self::VersionUnsupported => "Supported versions: HTTP/1.1, and HTTP/2 over TLS.",
             Self::ExpectationFailed => "Only `100-continue` is supported.",
@@ -100,15 +101,15 @@ impl Problem {
 
 fn unknown(reason: UnknownReason) -> String {
     format!(
-        "The operation may have been executed ({}). Do not send it with a new key: it could be executed \
-         twice. Retry later with the same key. If you still get this answer, ask the operator of this API \
-         for the outcome.",
+        "The operation may have been executed ({}). Do not send it with a new key: it could be \
+         executed twice. Retry later with the same key. If you still get this response, ask the \
+         operator of this API for the outcome.",
         reason.as_str()
     )
 }
 
 fn executed(status: u16) -> String {
     format!(
-        "The operation was executed and answered with status {status}. It will not be executed again."
+        "The operation was executed and returned status {status}. It will not be executed again."
     )
 }

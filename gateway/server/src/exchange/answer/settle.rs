@@ -144,7 +144,8 @@ async fn decide(
     let delivery = delivery(&page, declared, context.route.upstream.trust_refused_stream);
     let known_proxy = delivery.map(|(proxy, _)| proxy);
     let delivery = delivery.map(|(proxy, delivery)| {
-        tracing::warn!(%operation, proxy, status, ?delivery, "a proxy answered for the upstream");
+        tracing::warn!(%operation, proxy, status, ?delivery, "a proxy responded instead of the \
+                                                              upstream");
         delivery
     });
     let by_status = guard.settle.judge(status, evidence(head, &page, delivery, demand));
@@ -175,7 +176,7 @@ async fn decide(
         }
     });
     if let Judgement::Release(proof) = judgement {
-        tracing::debug!(%operation, proof = proof.name(), status, "key freed by the answer");
+        tracing::debug!(%operation, proof = proof.name(), status, "key freed by the response");
     }
     if head.status.is_server_error() {
         let watch = &context.gateway.proxy_watch;

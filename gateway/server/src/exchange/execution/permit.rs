@@ -269,7 +269,7 @@ impl Drop for Dispatched {
             reservation.gateway.metrics.violation(Violation::DispatchedDropped);
             UnknownReason::GatewayFailure
         };
-        tracing::warn!(identity = reservation.identities(), operation = %reservation.operation, reason = reason.as_str(), "execution marked unknown: its request was dropped before the answer came");
+        tracing::warn!(identity = reservation.identities(), operation = %reservation.operation, reason = reason.as_str(), "execution marked unknown: its request was dropped before the response came");
         let tasks = reservation.gateway.tasks.clone();
         let finishing = PendingFinish::begin(reservation, Ending::Unknown { reason, answer: None });
         tasks.spawn(finishing.finish(None));

@@ -216,7 +216,7 @@ async fn bounded<T>(context: &Context, call: impl Future<Output = Result<T, Erro
     tracing::warn!(
         operation = %context.operation(),
         reason,
-        "a store command failed: a caller's deliberate repeat may be taken for a duplicate"
+        "a store command failed: a caller's deliberate repeat may be mistaken for a duplicate"
     );
     None
 }

@@ -70,7 +70,7 @@ pub(crate) async fn read_large(
             tracing::warn!(
                 identity = permit.reservation().identities(),
                 operation = %context.operation(),
-                "`overload.memory` is used up: an answer is passed on, and will not be stored"
+                "`overload.memory` is used up: a response is passed on, and will not be stored"
             );
             break;
         }
@@ -108,7 +108,7 @@ where
             Ok(frame) => frame,
             Err(error) => {
                 let cause = chain(error.into().as_ref());
-                tracing::warn!(cause, "the upstream's answer broke off");
+                tracing::warn!(cause, "the upstream's response broke off");
                 return CallOutcome::Ambiguous(UnknownReason::BrokenAnswer);
             }
         };

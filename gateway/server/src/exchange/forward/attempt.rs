@@ -98,7 +98,8 @@ async fn call(
         }
         Err(CallError::LeaseRanOut) => CallOutcome::LeaseRanOut,
         Err(CallError::Ambiguous(lost, cause)) => {
-            tracing::warn!(operation = %context.operation(), cause, "the upstream's answer was lost");
+            tracing::warn!(operation = %context.operation(), cause, "the upstream's response was \
+                                                                     lost");
             CallOutcome::Ambiguous(reason_of(lost))
         }
     })

@@ -76,7 +76,9 @@ impl<B: Body<Data = Bytes, Error: Into<BoxError>> + Unpin> Body for ActivityBody
             timer.as_mut().reset(at + *span);
         }
         match timer.as_mut().poll(context) {
-            Poll::Ready(()) => Poll::Ready(Some(Err("nothing has moved for too long".into()))),
+            Poll::Ready(()) => {
+                Poll::Ready(Some(Err("the connection was idle for too long".into())))
+            }
             Poll::Pending => Poll::Pending,
         }
     }

@@ -73,7 +73,7 @@ impl PendingUpgrade {
                         tracing::debug!(%error, "a tunnel ended early");
                     }
                 }
-                () = activity.idle_for(idle) => tracing::debug!("a tunnel stood still for too long"),
+                () = activity.idle_for(idle) => tracing::debug!("a tunnel was idle for too long"),
                 () = stop.cancelled() => {}
             }
             drop(response_body);

@@ -58,7 +58,9 @@ pub(super) async fn confirm(probe: &Probe, unknown: &ProbeQuery, deadline: Insta
                     tracing::error!(
                         %operation,
                         upstream = context.route.upstream.name,
-                        "the probe is not believed: it does not find a request that has succeeded; if the upstream is up, check the probe's path and headers, and the upstream's `host`"
+                        "the probe is not trusted: it does not find a request that has succeeded; \
+                         if the upstream is up, check the probe's path and headers, and the \
+                         upstream's `host`"
                     );
                     Inconclusive::Unreliable
                 }

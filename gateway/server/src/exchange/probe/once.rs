@@ -194,7 +194,8 @@ async fn store_unless_erased(
         tracing::warn!(
             identity = identity.short(),
             error = chain(&error),
-            "the store failed after a probe, so an erased record may have an answer again; if you have just erased its caller, run `oncegate keys erase` again"
+            "the store failed after a probe, so an erased record may have a response again; if you \
+             have just erased its caller, run `oncegate keys erase` again"
         );
     }
     stored

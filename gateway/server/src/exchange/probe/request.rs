@@ -199,7 +199,7 @@ async fn try_send(
 
                 operation = %context.operation(),
                 cause,
-                "a probe got no answer"
+                "a probe got no response"
             );
             return Err(Inconclusive::NoAnswer);
         }

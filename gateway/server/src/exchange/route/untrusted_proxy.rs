@@ -28,7 +28,8 @@ fn warn(from: IpAddr) {
     let from = if is_public(from) { "the Internet".to_owned() } else { from.to_string() };
     tracing::warn!(
         from,
-        "X-Forwarded-Proto and Forwarded are ignored: their sender is not in listener.trusted_proxies. If \
-         it is a proxy of yours, add it there: services may take https for http"
+        "X-Forwarded-Proto and Forwarded are ignored: their sender is not in \
+         listener.trusted_proxies. If it is a proxy of yours, add it there: services may mistake \
+         https for http"
     );
 }

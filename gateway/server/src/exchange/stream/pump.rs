@@ -45,9 +45,9 @@ pub(super) enum Ending {
 /// Why a stream has no proper end. Its outcome is unknown.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Cut {
-    #[error("the upstream's answer broke off: {0}")]
+    #[error("the upstream's response broke off: {0}")]
     Broken(String),
-    #[error("the upstream's answer is malformed or incomplete")]
+    #[error("the upstream's response is malformed or incomplete")]
     Malformed,
     #[error("the upstream has sent nothing for `stream.idle_timeout`")]
     Silent,

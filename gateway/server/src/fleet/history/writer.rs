@@ -185,8 +185,8 @@ impl RuleSet {
             tracing::warn!(
                 bytes = self.text.len(),
                 limit = RULES_BYTES_MAX,
-                "too many routes for the store to remember their rules: a start is not compared with \
-                 them"
+                "too many routes for the store to remember their rules: policies are not compared \
+                 with them at startup"
             );
         }
         self.written = Some(Instant::now());

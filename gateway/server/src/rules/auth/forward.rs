@@ -51,7 +51,9 @@ pub(super) fn read(
                 PrincipalSource::Json(_) => None,
             };
             let name = value.and_then(|v| v.to_str().ok());
-            let name = name.ok_or_else(|| unavailable("a yes without a name"))?;
+            let name = name.ok_or_else(|| {
+                unavailable("a successful response that does not identify the caller")
+            })?;
             Ok((name.to_owned(), Value::Null))
         }
         StatusCode::UNAUTHORIZED => Err(Problem::Unauthenticated {
@@ -64,12 +66,13 @@ pub(super) fn read(
                 .collect(),
         }),
         StatusCode::FORBIDDEN => Err(Problem::Forbidden),
-        status => Err(unavailable(&format!("answered {status}"))),
+        status => Err(unavailable(&format!("responded with {status}"))),
     }
 }
 
 fn unavailable(rule: &ForwardAuth, cause: &str) -> Problem {
-    tracing::error!(upstream = %rule.upstream.name, cause, "authentication failed: the identity service did not answer");
+    tracing::error!(upstream = %rule.upstream.name, cause, "authentication failed: the identity \
+                                                            service did not respond");
     Problem::AuthUnavailable
 }
 

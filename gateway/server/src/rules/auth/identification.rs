@@ -86,7 +86,9 @@ pub(super) async fn ask(
     let relayed = |problem| Denial { problem, response: field.map(|_| relay(&answer)) };
     match (field, answer.status()) {
         (Some(_), StatusCode::TOO_MANY_REQUESTS) => {
-            return Err(Unidentified::Refused(relayed(said("The identity service answers 429."))));
+            return Err(Unidentified::Refused(relayed(said(
+                "The identity service responded with 429.",
+            ))));
         }
         (Some(_), StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY) => {
             return Err(Unidentified::Nobody(relayed(said("The credentials were not accepted."))));

@@ -164,7 +164,7 @@ impl Tokens {
 }
 
 const OTHER_AUDIENCE: &str = "The token is for another audience.";
-const NO_PRINCIPAL: &str = "It does not say who is asking.";
+const NO_PRINCIPAL: &str = "It does not identify the caller.";
 
 /// The principal of a verified token of the client credentials grant, which has a client and no subject.
 ///

@@ -191,7 +191,7 @@ impl RemoteKeys {
         let keys = get(client, &upstream, path, deadline).await.and_then(|answer| {
             match answer.status().is_success() {
                 true => Keys::parse(answer.body()),
-                false => Err(format!("answered {}", answer.status())),
+                false => Err(format!("responded with {}", answer.status())),
             }
         });
         keys.map_err(|cause| format!("its `jwks_uri`: {cause}"))
@@ -210,7 +210,7 @@ impl RemoteKeys {
             return Ok(answer.into_body());
         }
         if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS {
-            return Err(format!("answered {status}"));
+            return Err(format!("responded with {status}"));
         }
         for path in discovery::other_paths(&self.path) {
             let other = get(client, &self.upstream, &path, deadline).await?;
@@ -220,7 +220,7 @@ impl RemoteKeys {
                 return Ok(other.into_body());
             }
         }
-        Err(format!("answered {status}, without keys or metadata. {PATH_ADVICE}"))
+        Err(format!("responded with {status}, without keys or metadata. {PATH_ADVICE}"))
     }
 
     fn last(&self) -> CachedKeys {

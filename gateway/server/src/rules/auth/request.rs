@@ -51,6 +51,6 @@ pub(super) async fn fetch(
     match tokio::time::timeout_at(deadline, body).await {
         Ok(Ok(body)) => Ok(Response::from_parts(head, body.to_bytes())),
         Ok(Err(error)) => Err(chain(error.as_ref())),
-        Err(_elapsed) => Err("no whole answer in time".to_owned()),
+        Err(_elapsed) => Err("no whole response in time".to_owned()),
     }
 }

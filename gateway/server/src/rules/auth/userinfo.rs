@@ -39,7 +39,7 @@ pub(super) fn user(
         return Ok(None);
     }
     let document: Value = serde_json::from_slice(answer.body())
-        .or(Err("its answer is not JSON: correct `path` of the authenticator"))?;
+        .or(Err("its response is not JSON: correct `path` of the authenticator"))?;
     let pointer = field.as_str();
     let is_empty = |value: &Value| {
         value.is_null() || *value == "" || value.as_object().is_some_and(serde_json::Map::is_empty)

@@ -24,7 +24,8 @@ const SIGNATURES_MAX: usize = 32;
 const MISSING: &str = "The webhook lacks a header of its signature, or has one more than once.";
 const MALFORMED: &str =
     "The signature of the webhook does not have the form that this sender uses.";
-const MISMATCH: &str = "The signature of the webhook does not match: the secret is another one, or the request was changed.";
+const MISMATCH: &str = "The signature of the webhook does not match: it was signed with a \
+                        different secret, or the request was changed.";
 const STALE: &str =
     "The signature of the webhook is valid, but its timestamp is too far from the gateway's clock.";
 

@@ -259,8 +259,8 @@ impl StoredRules {
         let mut notes = Vec::new();
         if self.versions != (BUILTIN_VERSION, FINGERPRINT_PLAIN) {
             notes.push(
-                "this version of the gateway makes some keys or fingerprints another way than the \
-                 one before: retries of earlier requests may run again, or get 422"
+                "this version of the gateway makes some keys or fingerprints differently from the \
+                 previous version: retries of earlier requests may run again, or get 422"
                     .to_owned(),
             );
         }
@@ -272,8 +272,8 @@ impl StoredRules {
             .any(|plugin| matches!(plugin.component, Component::File(_) | Component::Download(_)));
         if !gone.is_empty() && from_file {
             notes.push(format!(
-                "secrets that plugins may use are others than before ({}): a plugin that makes keys \
-                 with one of them makes others now, and retries of earlier requests run again",
+                "secrets that plugins may use have changed ({}): a plugin that makes keys with one \
+                 of them now makes different keys, and retries of earlier requests run again",
                 gone.join(", ")
             ));
         }

@@ -21,13 +21,13 @@ pub(super) fn registry(states: &[EndpointState]) -> Registry {
     let requests: Labelled<Counter, 3> = Registered::registered(
         &mut to,
         "upstream_requests",
-        "Requests at an endpoint, by the class of the answer or why there is none",
+        "Requests at an endpoint, by the class of the response or why there is none",
         RESULT,
     );
     let running: Labelled<Gauge, 2> = Registered::registered(
         &mut to,
         "upstream_requests_running",
-        "Requests under way at an endpoint",
+        "Requests in flight at an endpoint",
         EACH,
     );
     let connections: Labelled<Counter, 3> = Registered::registered(

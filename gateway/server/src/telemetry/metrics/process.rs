@@ -25,7 +25,7 @@ pub(super) fn registry() -> Registry {
     let mut registry = Registry::with_prefix("process");
     if let Ok(usage) = getrusage(UsageWho::RUSAGE_SELF) {
         let cpu = ConstCounter::new(processor_time(&usage).as_secs_f64());
-        registry.register("cpu_seconds", "Processor time, of the system's part too", cpu);
+        registry.register("cpu_seconds", "User and system CPU time", cpu);
     }
     let mut gauge = |name: &str, help: &str, value: Option<f64>| {
         if let Some(value) = value {
@@ -38,9 +38,13 @@ pub(super) fn registry() -> Registry {
     gauge("virtual_memory_bytes", "Address space", bytes("VmSize:"));
     gauge("threads", "Threads", number(&status, "Threads:"));
     gauge("open_fds", "Open files and connections", open_files().ok());
-    gauge("max_fds", "Files and connections that may be open", open_files_max());
+    gauge("max_fds", "The limit of open files and connections", open_files_max());
     let since = Some(since_1970(started()).as_secs_f64());
-    gauge("start_time_seconds", "When it was started, in seconds since 1970", since);
+    gauge(
+        "start_time_seconds",
+        "Start time of the process, in seconds since the Unix epoch",
+        since,
+    );
     registry
 }
 

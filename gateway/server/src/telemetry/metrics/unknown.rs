@@ -36,12 +36,12 @@ pub(super) fn registry(values: &UnknownGauges<'_>) -> Registry {
     for (name, help, value) in [
         (
             "unknown_oldest_timestamp_seconds",
-            "Since when the oldest outcome is unknown; 0 without one",
+            "When the oldest unknown outcome became unknown; 0 if there is none",
             seconds(values.oldest),
         ),
         (
             "unknown_first_expiry_timestamp_seconds",
-            "When the first record with an unknown outcome expires; 0 without one",
+            "When the first record with an unknown outcome expires; 0 if there is none",
             seconds(values.first_expiry),
         ),
         (

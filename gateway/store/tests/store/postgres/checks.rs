@@ -139,7 +139,7 @@ async fn the_store_follows_a_promotion_and_never_returns_to_the_former_primary()
     new.sql("SELECT pg_promote()");
     until_warned(
         &store,
-        &format!("second primary of PostgreSQL answers at 127.0.0.1 port {}", old.port()),
+        &format!("second primary of PostgreSQL responds at 127.0.0.1 port {}", old.port()),
     )
     .await;
     pay(&store, 1).await;

@@ -80,9 +80,9 @@ impl Checks {
         let accepted = self.accept_unexplained.map(|count| format!(", and you accepted {count}"));
         Some(format!(
             "unexplained rows: {rows}{}. Each may stand for an unknown key that was executed.\n\
-             Compare them with the upstream's data. A spreadsheet drops leading zeros and rounds long \
-             numbers: export again, and do not save the file in another program. If the rows are right, \
-             see \"Unexplained rows\" in `oncegate keys reconcile --help`.",
+             Compare them with the upstream's data. A spreadsheet drops leading zeros and rounds \
+             long numbers: export again, and do not save the file in another application. If the \
+             rows are right, see \"Unexplained rows\" in `oncegate keys reconcile --help`.",
             accepted.unwrap_or_default()
         ))
     }

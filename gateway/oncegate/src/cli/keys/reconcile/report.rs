@@ -96,10 +96,11 @@ impl Report<'_> {
         if !left.is_empty() {
             writeln!(
                 out,
-                "\nTo settle a record that is left, find out what happened, and run one of:\n  \
-                 oncegate keys resolve IDENTITY completed --fence FENCE --by NAME\n  \
-                 oncegate keys resolve IDENTITY never-happened --fence FENCE --by NAME\n\
-                 With `-` for IDENTITY and without --fence, it reads many such lines from standard input."
+                "\nTo resolve a record that is left, find out what happened, and run one of:\n  \
+                 oncegate keys resolve IDENTITY completed --fence FENCE --by NAME\n  oncegate keys \
+                 resolve IDENTITY never-happened --fence FENCE --by NAME\n\
+                 With `-` for IDENTITY and without --fence, it reads many such lines from standard \
+                 input."
             )?;
         }
         let (completed, never_happened) = (completed.len(), never_happened.len());
@@ -204,9 +205,10 @@ impl Report<'_> {
 /// The risk of completing records beside this many without a label.
 pub(super) fn unlabelled(records: u64) -> String {
     format!(
-        "Records without a label, usually of an earlier release: {records}. A key in the file may be that of \
-         one of them, and another caller's request with that key would become completed without having run. \
-         If keys are unique among callers, as UUIDs are, add --accept-unlabelled."
+        "Records without a label, usually from an earlier release: {records}. A key in the file \
+         may belong to one of them. Another caller's request with the same key would then be \
+         marked as completed without having run. If keys are unique among callers, as UUIDs are, \
+         add --accept-unlabelled."
     )
 }
 
@@ -225,13 +227,14 @@ fn explain(why: Why) -> (&'static str, &'static str) {
         ),
         Why::NotCovered => (
             "not-covered",
-            "The file is not known to cover these kinds of request, so they may have run. Export their keys \
-             too. If the file would have them, name each kind that it covers: --covers 'METHOD /path'",
+            "The file is not known to cover these kinds of request, so they may have run. Export \
+             their keys too. If the export does cover them, list each kind that it covers: \
+             --covers 'METHOD /path'",
         ),
         Why::ElsewhereInFile => (
             "elsewhere-in-file",
-            "The key stands in the file, but was not read as the key of a row. Look at that place, or export \
-             only the keys and a column that cannot be taken for one.",
+            "The key appears in the file, but was not read as the key of a row. Look at that \
+             place, or export only the keys and a column that cannot be mistaken for a key.",
         ),
         Why::SharedByCallers => (
             "shared-by-callers",
@@ -254,12 +257,13 @@ fn explain(why: Why) -> (&'static str, &'static str) {
         ),
         Why::MayBeRepeated => (
             "may-be-repeated",
-            "The route has `on_unknown = \"retry\"` or `receipts`, so an earlier attempt may have run before \
-             --since. A retry is sent anyway, and settles the record.",
+            "The route has `on_unknown = \"retry\"` or `receipts`, so an earlier attempt may have \
+             run before --since. A retry is sent anyway, and resolves the record.",
         ),
         Why::NotForwarded => (
             "not-forwarded",
-            "The upstream may not have got this key, so its absence from the file proves nothing.",
+            "The upstream may not have received this key, so its absence from the file proves \
+             nothing.",
         ),
         Why::PartlyKnown => (
             "partly-known",

@@ -512,8 +512,8 @@ pub(crate) fn release_later(
                     tracing::warn!(
                         identity = identity.short(),
                         reason = error.code(),
-                        "a request was not sent, but the store did not free its key. If the key becomes \
-                         unknown, settle it as the runbook says"
+                        "a request was not sent, but the store did not free its key. If the key \
+                         becomes unknown, resolve it as the runbook says"
                     );
                 }
                 return;
