@@ -144,8 +144,7 @@ async fn decide(
     let delivery = delivery(&page, declared, context.route.upstream.trust_refused_stream);
     let known_proxy = delivery.map(|(proxy, _)| proxy);
     let delivery = delivery.map(|(proxy, delivery)| {
-        tracing::warn!(%operation, proxy, status, ?delivery, "a proxy responded instead of the \
-                                                              upstream");
+        tracing::warn!(%operation, proxy, status, ?delivery, "a proxy responded instead of the upstream");
         delivery
     });
     let by_status = guard.settle.judge(status, evidence(head, &page, delivery, demand));

@@ -98,8 +98,7 @@ async fn call(
         }
         Err(CallError::LeaseRanOut) => CallOutcome::LeaseRanOut,
         Err(CallError::Ambiguous(lost, cause)) => {
-            tracing::warn!(operation = %context.operation(), cause, "the upstream's response was \
-                                                                     lost");
+            tracing::warn!(operation = %context.operation(), cause, "the upstream's response was lost");
             CallOutcome::Ambiguous(reason_of(lost))
         }
     })

@@ -71,8 +71,7 @@ pub(super) fn read(
 }
 
 fn unavailable(rule: &ForwardAuth, cause: &str) -> Problem {
-    tracing::error!(upstream = %rule.upstream.name, cause, "authentication failed: the identity \
-                                                            service did not respond");
+    tracing::error!(upstream = %rule.upstream.name, cause, "authentication failed: the identity service did not respond");
     Problem::AuthUnavailable
 }
 
