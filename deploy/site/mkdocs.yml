@@ -38,10 +38,23 @@ plugins:
       # Addresses that the site of a release had, and where their subject is now.
       redirect_maps:
         guarantees.md#when-an-outcome-is-unknown: operations/unknown-outcomes.md
+        guide/clients.md#what-the-answer-tells-you: guide/clients.md#what-the-response-tells-you
         guide/conformance.md#add-a-case: internals/extending.md#add-a-conformance-case
+        guide/conformance.md#limits: guide/conformance.md#caveats
+        guide/events-kafka.md#a-topic-that-is-created-again: reference/kafka-records.md#a-topic-that-is-created-again
+        guide/events-kafka.md#rights: guide/events-kafka.md#permissions-acls
         guide/events-kafka.md#upgrading-from-020: guide/events-operations.md#repeated-headers-in-kafka
+        guide/events-postgres.md#one-bad-row: reference/outbox-tables.md#one-bad-row
+        guide/events-postgres.md#partitioned-tables: reference/outbox-tables.md#partitioned-tables
+        guide/events-postgres.md#size-limits: reference/outbox-tables.md#size-limits
+        guide/events-postgres.md#the-tables-of-a-consumer: reference/outbox-tables.md#the-tables-of-a-consumer
         guide/events.md#run-it: guide/events-operations.md#run-it
         guide/events.md#what-an-answer-means: guide/events.md#what-a-response-means
+        guide/forms.md#limits: guide/forms.md#caveats
+        guide/grpc.md#what-no-gateway-can-cure: guide/grpc.md#caveats
+        guide/mcp.md#what-no-gateway-can-cure: guide/mcp.md#caveats
+        guide/models.md#before-the-provider-itself: guide/models.md#forward-directly-to-the-provider
+        guide/plugins.md#write-a-plugin: guide/plugins.md#write-a-webassembly-plugin
         guide/policies.md#at-most-once-or-exactly-once: guarantees.md#the-promise
         guide/policies.md#change-a-policy: operations/changing.md
         guide/policies.md#refusals-that-come-after-the-work: reference/statuses.md#refusals-that-come-after-the-work
@@ -50,13 +63,23 @@ plugins:
         guide/policies.md#the-store: operations/deployment.md#the-embedded-store
         guide/policies.md#unknown-outcomes: operations/unknown-outcomes.md
         guide/policies.md#write-a-policy: guide/policies.md#protect-an-api
+        guide/receipt-examples.md#erase-a-callers-answers: guide/receipt-examples.md#erase-a-callers-responses
         guide/receipts.md#a-probe-that-voids-a-fence: reference/probes.md#a-probe-that-voids-a-fence
+        guide/receipts.md#locks-and-isolation-levels: reference/receipts.md#locks-and-isolation-levels
         guide/receipts.md#receipts-exactly-once: guide/receipts.md#add-receipts-exactly-once
         guide/receipts.md#the-recipe: guide/receipts.md#set-it-up
+        guide/receipts.md#traps: reference/receipts.md#common-mistakes
+        guide/receipts.md#what-the-gateway-still-adds: reference/receipts.md#what-the-gateway-still-adds
+        guide/receipts.md#with-other-features: reference/receipts.md#with-other-features
         guide/recipes.md#add-a-recipe: internals/extending.md#add-a-recipe
+        guide/streams.md#what-no-gateway-can-cure: guide/streams.md#caveats
+        internals/decisions/0002-key-epochs.md#a-start-is-compared-too: internals/decisions/0002-key-epochs.md#the-policy-is-also-compared-at-startup
         internals/decisions/0002-key-epochs.md#requests-that-020-filed-wrongly: internals/decisions/0002-key-epochs.md#superseded-records
         internals/decisions/0002-key-epochs.md#requests-that-030-filed-wrongly: internals/decisions/0002-key-epochs.md#superseded-records
+        internals/decisions/0004-a-runtime-for-each-processor.md#0004-one-runtime-for-each-processor: internals/decisions/0004-a-runtime-for-each-processor.md#0004-one-runtime-for-each-core
+        internals/upgrade-tests.md#what-is-played: internals/upgrade-tests.md#what-is-tested
         operations/console.md#resolve-many-unknown-outcomes: operations/unknown-outcomes.md#resolve-a-group-in-the-console
+        operations/deployment.md#backup-and-restore: operations/backup.md#back-up-and-restore
         operations/deployment.md#beside-010-or-back-to-it: operations/earlier-releases.md#beside-010-or-back-to-it
         operations/deployment.md#how-much-space: operations/resources.md#how-much-space
         operations/deployment.md#if-the-directory-is-gone: operations/backup.md#if-the-directory-is-gone
@@ -69,18 +92,36 @@ plugins:
         operations/deployment.md#restore-a-damaged-store: operations/backup.md#a-damaged-store
         operations/deployment.md#run-oncegate: operations/deployment.md#deployment
         operations/deployment.md#sealed-records: operations/sealing.md#encrypt-stored-answers
+        operations/deployment.md#upgrade-and-rollback: operations/deployment.md#next-steps
         operations/deployment.md#what-sealing-hides: operations/sealing.md#what-sealing-hides
         operations/deployment.md#when-a-gateway-does-not-wait-for-the-others: operations/sealing.md#when-a-gateway-does-not-wait-for-the-others
         operations/deployment.md#when-the-budget-is-used-up: operations/resources.md#when-the-budget-is-used-up
+        operations/erasing.md#erase-a-callers-answers: operations/erasing.md#erase-a-callers-responses
+        operations/erasing.md#unknown-outcomes-and-late-answers: operations/erasing.md#unknown-outcomes-and-late-responses
         operations/fleet.md#the-fleet: operations/fleet.md
+        operations/kubernetes.md#processors-and-memory: operations/kubernetes.md#cpu-and-memory
+        operations/kubernetes.md#what-was-tried: operations/kubernetes.md#what-has-been-tested
+        operations/moving.md#marks: reference/store-copy.md#marks
         operations/moving.md#restore-a-backup-into-another-store: operations/backup.md#restore-a-backup-into-another-store
+        operations/moving.md#what-is-copied: reference/store-copy.md#what-is-copied
+        operations/moving.md#what-the-command-refuses: reference/store-copy.md#what-the-command-refuses
         operations/performance.md#events: guide/events.md#performance
         operations/postgres.md#backup-and-restore: operations/backup.md#postgresql
+        operations/postgres.md#differences-from-redis: reference/postgres-store.md#differences-from-redis
+        operations/postgres.md#expired-records: reference/postgres-store.md#expired-records
         operations/postgres.md#make-a-backup: operations/backup.md#back-up-postgresql
         operations/postgres.md#restore-it: operations/backup.md#restore-postgresql
+        operations/postgres.md#who-else-can-read-the-answers: operations/postgres.md#who-else-can-read-the-responses
+        operations/redis.md#a-former-primary-returns: reference/redis-store.md#a-former-primary-returns
         operations/redis.md#backup-and-restore: operations/backup.md#redis
+        operations/redis.md#batches: reference/redis-store.md#batches
+        operations/redis.md#joined-streams: reference/redis-store.md#joined-streams
         operations/redis.md#make-a-backup: operations/backup.md#back-up-redis
         operations/redis.md#restore-it: operations/backup.md#restore-redis
+        operations/redis.md#what-else-the-gateway-keeps-in-redis: reference/redis-store.md#what-else-the-gateway-keeps-in-redis
+        operations/redis.md#what-the-gateway-notices: reference/redis-store.md#how-the-gateway-detects-lost-writes
+        operations/redis.md#when-redis-fails: reference/redis-store.md#when-redis-fails
+        operations/resources.md#memory-for-parsing-a-body: reference/memory.md#memory-for-parsing-a-body
         operations/runbook.md#a-gateway-that-refuses-to-start: operations/changing.md#a-gateway-that-refuses-to-start
         operations/runbook.md#a-retry-that-gets-through: operations/ran-twice.md#what-the-gateway-can-see
         operations/runbook.md#a-route-that-protects-nothing: operations/ran-twice.md#a-route-that-protects-nothing
@@ -98,6 +139,7 @@ plugins:
         operations/security.md#store-operators-and-secrets: internals/threats.md#store-operators-and-secrets
         operations/security.md#the-list: internals/threats.md#the-list
         operations/security.md#threats-and-defences: operations/security.md
+        operations/troubleshooting.md#a-new-request-gets-an-old-answer: operations/troubleshooting.md#a-new-request-gets-an-old-response
         operations/troubleshooting.md#a-retry-gets-409: reference/error-codes.md#all-codes
         operations/troubleshooting.md#a-retry-gets-422: reference/error-codes.md#key-reused
         operations/troubleshooting.md#a-retry-runs-again: operations/ran-twice.md
@@ -111,6 +153,10 @@ plugins:
         operations/troubleshooting.md#the-gateway-sent-it-once-but-your-api-got-it-twice: operations/ran-twice.md#the-gateway-sent-it-once-but-your-api-got-it-twice
         operations/troubleshooting.md#the-outcome-is-unknown: reference/error-codes.md#outcome-unknown
         operations/troubleshooting.md#three-commands-that-show-what-happens: operations/ran-twice.md#2-follow-a-request
+        operations/unknown-outcomes.md#5-settle-what-is-left: operations/unknown-outcomes.md#5-resolve-what-is-left
+        operations/unknown-outcomes.md#have-fewer-of-them: operations/unknown-outcomes.md#prevent-unknown-outcomes
+        operations/unknown-outcomes.md#rare-cases: operations/unknown-outcomes.md#caveats
+        operations/unknown-outcomes.md#settle-unknown-outcomes: operations/unknown-outcomes.md#resolve-unknown-outcomes
         operations/upgrading.md#beside-010-or-back-to-it: operations/earlier-releases.md#beside-010-or-back-to-it
         operations/upgrading.md#beside-020-or-back-to-it: operations/earlier-releases.md#beside-020-or-back-to-it
         operations/upgrading.md#beside-030-or-back-to-it: operations/earlier-releases.md#beside-030-or-back-to-it
@@ -118,6 +164,7 @@ plugins:
         operations/upgrading.md#from-010: operations/earlier-releases.md#from-010
         operations/upgrading.md#from-020: operations/earlier-releases.md#from-020
         operations/upgrading.md#from-030: operations/earlier-releases.md#from-030
+        operations/upgrading.md#from-040: operations/earlier-releases.md#from-040
         operations/upgrading.md#records-that-020-has-written: operations/earlier-releases.md#records-that-020-has-written
         operations/upgrading.md#repeated-headers-in-kafka: guide/events-operations.md#repeated-headers-in-kafka
         operations/upgrading.md#wait-with-these-until-no-020-runs: operations/earlier-releases.md#wait-with-these-until-no-020-runs
@@ -127,13 +174,17 @@ plugins:
         reference/command-line.md#oncegate-events-run: guide/events-operations.md#oncegate-events-run
         reference/command-line.md#oncegate-events-table: guide/events-operations.md#oncegate-events-table
         reference/command-line.md#oncegate-events: guide/events-operations.md#oncegate-events
+        reference/contracts.md#what-the-gateway-cannot-give: reference/contracts.md#what-the-gateway-does-not-support
         reference/headers-and-errors.md#what-an-answer-means: reference/statuses.md#what-a-status-means
         reference/keys.md#changing-only_forms: operations/changing.md#changing-only_forms
         reference/keys.md#fingerprints-and-changes-of-keys: reference/keys.md#fingerprints-and-lifetimes
         reference/keys.md#overlap: operations/changing.md#overlap
         reference/keys.md#replacing-the-secret: operations/changing.md#replacing-the-secret
         reference/metrics.md#events: guide/events-operations.md#metrics
+        reference/plugins.md#mistakes-and-answers: reference/plugins.md#invalid-output-and-other-mistakes
+        reference/plugins.md#other-questions-to-a-plugin: reference/plugins.md#settle-and-probe-functions
         reference/policy.md#reload: operations/changing.md#reload
+        reference/probes.md#the-question: reference/probes.md#the-probe-request
         reference/proofs.md#nested-calls: reference/statuses.md#nested-calls
         reference/proofs.md#refusals-that-ask-for-the-request-again: reference/statuses.md#refusals-that-ask-for-the-request-again
         reference/proofs.md#timeouts-that-answer-503-or-408: reference/statuses.md#timeouts-that-answer-503-or-408
@@ -141,3 +192,4 @@ plugins:
         reference/reconcile.md#reconciling: reference/reconcile.md#rules-of-keys-reconcile
         reference/reconcile.md#records-without-a-label: reference/reconcile.md#rules-of-keys-reconcile
         repository/tests/interop/receipts/programs/django/shop/urls.py.md: guide/receipt-examples.md
+        tutorial.md#5-settle-the-unknown-key: tutorial.md#5-resolve-the-unknown-outcome

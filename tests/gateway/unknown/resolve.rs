@@ -116,7 +116,7 @@ case!(on all,
         assert_eq!(upstream.runs(), 1);
         let shown = keys(gateway, "get", &[&identity]);
         assert!(shown.out.contains("reason       resolved"), "{shown:?}");
-        assert!(shown.out.contains("response     not known"), "{shown:?}");
+        assert!(shown.out.contains("answer       not known"), "{shown:?}");
     }
 );
 

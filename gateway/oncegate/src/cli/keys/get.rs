@@ -79,13 +79,13 @@ fn print_record(out: &mut dyn Write, record: &Record) -> std::io::Result<()> {
     match &record.answer {
         Some(AnswerSummary::Kept { status, headers, body_bytes, .. }) => {
             let headers = headers.join(", ");
-            writeln!(out, "response     status {status}, {body_bytes} bytes, headers: {headers}")?;
+            writeln!(out, "answer       status {status}, {body_bytes} bytes, headers: {headers}")?;
         }
         Some(AnswerSummary::NotKept { status: Some(status), .. }) => {
-            writeln!(out, "response     status {status}, not kept")?
+            writeln!(out, "answer       status {status}, not kept")?
         }
         Some(AnswerSummary::NotKept { status: None, .. }) => {
-            writeln!(out, "response     not known")?
+            writeln!(out, "answer       not known")?
         }
         None => {}
     }
