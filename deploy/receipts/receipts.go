@@ -1,4 +1,4 @@
-// Receipts for Go on SQLite. Open the database with a busy timeout, so that a twin waits.
+// Receipts for Go on SQLite. Open the database with a busy timeout, so that a concurrent duplicate waits.
 package main
 
 import (
@@ -17,7 +17,7 @@ const receiptTable = `CREATE TABLE IF NOT EXISTS receipt (id TEXT PRIMARY KEY, d
 	CREATE INDEX IF NOT EXISTS receipt_caller ON receipt (caller);
 	CREATE INDEX IF NOT EXISTS receipt_age ON receipt (created)`
 
-// Empties a caller's answers. The rows stay, so that no request runs again.
+// Erases a caller's stored responses. The rows stay, so that no request runs again.
 const eraseReceipts = `UPDATE receipt SET caller = NULL, headers = NULL, body = NULL WHERE caller = ?`
 
 // Run this daily. Keep receipts for longer than the route's records can live: 8 days by default.
@@ -30,8 +30,8 @@ type receiptTxKey struct{}
 // receiptTx is the transaction through which a handler behind keepReceipts must write. It must not commit or roll back.
 func receiptTx(r *http.Request) *sql.Tx { return r.Context().Value(receiptTxKey{}).(*sql.Tx) }
 
-// keepReceipts is a middleware that holds next's answer back until the commit. caller names the signed-in user.
-// Put routing, sign-in and compression outside of it.
+// keepReceipts is a middleware that holds back next's response until the commit. caller returns the signed-in user. Put
+// routing, sign-in and compression outside of it.
 func keepReceipts(db *sql.DB, caller func(*http.Request) string, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		header := r.Header.Get("Idempotency-Receipt")
@@ -68,8 +68,9 @@ func keepReceipts(db *sql.DB, caller func(*http.Request) string, next http.Handl
 	})
 }
 
-// withReceipt commits work together with its answer. If it fails or refuses, all is rolled back. header is the
-// request's Idempotency-Receipt, and stored that of the answer. After an error, answer 500 and send no result.
+// withReceipt commits work together with its response. If work fails or refuses the request, everything is rolled back.
+// header is the request's Idempotency-Receipt, and stored is the one for the response. After an error, respond with 500
+// and send no result.
 func withReceipt(db *sql.DB, header string, work func(*sql.Tx) (int, []byte, error)) (status int, body []byte, stored string, err error) {
 	tx, err := db.Begin()
 	if err != nil {
@@ -78,7 +79,7 @@ func withReceipt(db *sql.DB, header string, work func(*sql.Tx) (int, []byte, err
 	defer tx.Rollback()
 	ids, digests := parseReceipts(header)
 	for i, id := range ids {
-		// A twin waits here. A transaction that reads first would get SQLITE_BUSY instead.
+		// A concurrent duplicate waits here. A transaction that reads first would get SQLITE_BUSY instead.
 		err = tx.QueryRow(`INSERT INTO receipt (id, digest) VALUES (?, ?) ON CONFLICT DO UPDATE SET id = id
 			RETURNING digest, ifnull(status, 0), body`, id, digests[i]).Scan(&stored, &status, &body)
 		if err != nil || status != 0 {

@@ -7,7 +7,7 @@ exports.receiptTable = `CREATE TABLE IF NOT EXISTS receipt (
   status SMALLINT, headers TEXT CHARSET utf8mb4, body LONGTEXT CHARSET utf8mb4,
   created DATETIME NOT NULL DEFAULT NOW(), INDEX (caller), INDEX (created)) ENGINE = InnoDB`;
 
-/** Commits `work` together with its answer, and gives the answer to send. If it throws or refuses, all is rolled back.
+/** Commits `work` together with its response, and returns that. If it throws or refuses, everything is rolled back.
  * @param {Pool} pool
  * @param {Pick<import('express').Request, 'get' | 'res'> & { user?: { id?: string | number } }} request
  * @param {(db: PoolConnection) => Promise<Answer>} work must write through `db` only, and not begin, commit or roll back
@@ -20,7 +20,8 @@ exports.withReceipt = async (pool, request, work) => {
     // With BEGIN, each statement that follows a rollback, as after a deadlock, would be committed by itself.
     await db.query('SET autocommit = 0');
     for (const [id, digest] of sent) {
-      // A twin waits at the INSERT. Without FOR UPDATE, the SELECT may read a snapshot that lacks the answer.
+      // A concurrent duplicate waits at the INSERT. Without FOR UPDATE, the SELECT may read a snapshot that lacks the
+      // response.
       await db.execute('INSERT INTO receipt (id, digest) VALUES (?, ?) ON DUPLICATE KEY UPDATE id = id', [id, digest]);
       const [rows] = await db.execute('SELECT * FROM receipt WHERE id = ? FOR UPDATE', [id]);
       const [row] = /** @type {RowDataPacket[]} */ (rows);
@@ -52,7 +53,7 @@ exports.withReceipt = async (pool, request, work) => {
   }
 };
 
-/** Empties a user's answers, and gives their number. The rows stay, so that no request runs again.
+/** Erases a user's stored responses, and returns their number. The rows stay, so that no request runs again.
  * @param {Pool} pool
  * @param {string | number} userId */
 exports.eraseReceipts = async (pool, userId) => {

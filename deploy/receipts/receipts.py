@@ -27,7 +27,7 @@ class Receipt(models.Model):
 
 
 def with_receipt(view: Callable[..., HttpResponse]) -> Callable[..., Any]:
-    """Commits the view's work together with its answer. If it raises or refuses, all is rolled back."""
+    """Commits the view's work together with its response. If it raises or refuses, everything is rolled back."""
     if iscoroutinefunction(view):
         raise TypeError("@with_receipt needs a synchronous view: Django has no transactions in async code")
 
@@ -38,7 +38,7 @@ def with_receipt(view: Callable[..., HttpResponse]) -> Callable[..., Any]:
         header = request.headers.get("Idempotency-Receipt", "")
         sent = dict(receipt.split(".") for receipt in header.replace(",", " ").split())
         for id, digest in sent.items():
-            row, _ = Receipt.objects.get_or_create(id=id, defaults={"digest": digest})  # a twin waits here
+            row, _ = Receipt.objects.get_or_create(id=id, defaults={"digest": digest})  # a duplicate waits here
             if row.status:
                 transaction.set_rollback(True)  # drops the empty row of an earlier id
                 headers = {"Content-Type": "application/json", **(row.headers or {})}
@@ -71,7 +71,7 @@ def with_receipt(view: Callable[..., HttpResponse]) -> Callable[..., Any]:
 
 
 def erase_receipts(user_pk: object) -> int:
-    """Empties a user's answers, and returns their number. The rows stay, so that no request runs again."""
+    """Erases a user's stored responses, and returns their number. The rows stay, so that no request runs again."""
     return Receipt.objects.filter(caller=str(user_pk)).update(caller=None, headers={}, body=b"")
 
 

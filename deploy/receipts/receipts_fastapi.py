@@ -19,12 +19,12 @@ from sqlalchemy.orm import Session, sessionmaker
 
 Sessions = sessionmaker[Any] | async_sessionmaker[Any]
 STORED_HEADERS = ("Content-Type", "Content-Encoding", "Location", "ETag")
-# Requests wait in threads of their own. In FastAPI's, they would block the handlers that they wait for.
+# Requests wait in separate threads. In FastAPI's thread pool, they would block the handlers that they wait for.
 CONNECTING = CapacityLimiter(40)
 
 receipts = sa.Table(
     "receipt",
-    sa.MetaData(),  # use that of your models, so that your migrations see the table
+    sa.MetaData(),  # use your models' metadata, so that your migrations see the table
     sa.Column("id", sa.String(64), primary_key=True),
     sa.Column("digest", sa.String(64), nullable=False),
     sa.Column("caller", sa.Text, index=True),
@@ -36,7 +36,7 @@ receipts = sa.Table(
 
 
 def receipt_route(sessions: Sessions) -> type[APIRoute]:
-    """Commits a handler's work together with its answer. If it raises or refuses, all is rolled back."""
+    """Commits a handler's work together with its response. If it raises or refuses, everything is rolled back."""
 
     class ReceiptRoute(APIRoute):
         def get_route_handler(self) -> Callable[[Request], Coroutine[Any, Any, Response]]:
@@ -62,7 +62,7 @@ def receipt_route(sessions: Sessions) -> type[APIRoute]:
 
 
 def erase_receipts(db: sa.Connection, caller: object) -> int:
-    """Empties the answers of one `request.state.caller`. The rows stay, so that no request runs again."""
+    """Erases the stored responses of one `request.state.caller`. The rows stay, so that no request runs again."""
     own = receipts.update().where(receipts.c.caller == str(caller))
     return db.execute(own.values(caller=None, headers={}, body=b"")).rowcount
 
@@ -99,7 +99,7 @@ def _begin(db: sa.Connection, _: Session, sent: dict[str, str]) -> Response | No
     for id, digest in sent.items():
         claim = insert(receipts).values(id=id, digest=digest)
         claim = claim.on_conflict_do_update(index_elements=["id"], set_={"id": id})
-        row = db.execute(claim.returning(receipts)).one()  # a twin waits here
+        row = db.execute(claim.returning(receipts)).one()  # a duplicate waits here
         if row.status:
             return Response(row.body, row.status, {**(row.headers or {}), "Idempotency-Receipt": f"{id}.{row.digest}"})
     return None

@@ -113,7 +113,7 @@ struct Tested {
     /// The maximum number of requests to send.
     #[arg(long, value_name = "NUMBER", default_value_t = REQUESTS_MAX)]
     max_requests: usize,
-    /// How long a case may wait, to see whether keys are kept.
+    /// The longest time that a test case may wait to check that the server still remembers a key.
     #[arg(long, value_name = "TIME", default_value = "2s", value_parser = humantime::parse_duration)]
     wait: Duration,
 }

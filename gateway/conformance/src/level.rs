@@ -9,7 +9,8 @@ use serde::Serialize;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Level {
-    /// Nothing: a retry runs the operation again, or the tests could not show that it does not.
+    /// Retries are not safe. A retry runs the operation again, or the tests could not show that it
+    /// does not.
     None,
     /// After a response, the same request can be sent again, one at a time.
     Repeat,

@@ -35,7 +35,8 @@ pub(crate) struct ReceiptArguments {
     /// The URL of the API itself, not of a gateway. It replaces the URL in the description.
     #[arg(long, value_name = "URL")]
     target: Option<String>,
-    /// The path of a probe that voids a fence, with {key} and {fence} in it.
+    /// The path of a probe after which the API must refuse the attempt with that fence (attempt
+    /// number). It contains {key} and {fence}.
     #[arg(long, value_name = "PATH")]
     probe: Option<String>,
     /// Run only this case.

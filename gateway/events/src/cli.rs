@@ -53,8 +53,8 @@ pub(crate) struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Check the configuration, and the tables, topics and routes that it refers to; exit code 2
-    /// when something is wrong.
+    /// Check the configuration, and the tables, topics and routes that it refers to. Exits with
+    /// code 2 if something is wrong.
     Check(Check),
     /// Deliver events until SIGTERM.
     Run(Config),
@@ -77,7 +77,7 @@ struct Config {
 struct Check {
     #[command(flatten)]
     config: Config,
-    /// Read files only: connect to nothing.
+    /// Check only the files, without connecting to any server.
     #[arg(long)]
     offline: bool,
 }

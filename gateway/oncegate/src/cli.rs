@@ -58,7 +58,8 @@ enum Command {
     /// Start the gateway.
     #[command(after_help = serve::EXAMPLES)]
     Serve(serve::Serve),
-    /// Check policies and plugins and print the route table; exit code 2 when something is wrong.
+    /// Check policies and plugins and print the route table. Exits with code 2 if something is
+    /// wrong.
     #[command(after_help = check::EXAMPLES)]
     Check(check::Check),
     /// After a change that affects keys, edit the policy so that retries still find their records.

@@ -23,7 +23,7 @@ pub(crate) struct Bench {
     /// Requests to pass to the plugin in turn. The default is a request with a small JSON body.
     #[arg(long, value_name = "REQUESTS")]
     requests: Option<PathBuf>,
-    /// How many calls of each kind.
+    /// How many calls to measure for each kind of call.
     #[arg(long, default_value_t = 2000)]
     calls: u32,
     /// Print JSON.

@@ -20,8 +20,8 @@ use crate::twins::{ADVICE, Twins};
 pub(crate) struct Check {
     #[command(flatten)]
     plugin: PluginArgs,
-    /// Requests, as for `run`. The check changes one thing at a time in each request, and the
-    /// plugin must notice the change.
+    /// Sample requests, in the same format as for `run`. The check changes one thing at a time in
+    /// each request, and the plugin must notice the change.
     #[arg(value_name = "REQUESTS")]
     requests: Vec<PathBuf>,
 }

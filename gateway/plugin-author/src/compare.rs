@@ -23,7 +23,8 @@ pub(crate) struct Compare {
     /// The component that is to replace it.
     #[arg(value_name = "NEW")]
     new: String,
-    /// Files of requests, as for `run`. `oncegate record` writes them from a running gateway.
+    /// Files of requests, in the same format as for `run`. `oncegate record` writes them from a
+    /// running gateway.
     #[arg(required = true, value_name = "REQUESTS")]
     requests: Vec<PathBuf>,
     #[command(flatten)]

@@ -35,7 +35,7 @@ pub(crate) struct LoadArgs {
     /// The time limit for one request, in milliseconds.
     #[arg(long, value_name = "MS", default_value_t = 100)]
     wall_time: u64,
-    /// As `wasi = "frozen"` in the policy.
+    /// Run the plugin with frozen WASI, as `wasi = "frozen"` in a policy does.
     #[arg(long)]
     frozen_wasi: bool,
     /// A secret for `hmac-sha256`, as NAME=TEXT; may be repeated. For tests only.

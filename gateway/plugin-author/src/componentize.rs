@@ -22,7 +22,7 @@ const NULL_WASI: &[u8] =
 
 #[derive(Args)]
 pub(crate) struct Componentize {
-    /// The module, as the compiler made it.
+    /// The core WebAssembly module that your compiler produced.
     module: PathBuf,
     /// The component to write.
     #[arg(short, long, value_name = "FILE")]

@@ -87,11 +87,11 @@ pub struct PluginCommand {
 enum Command {
     /// Create a plugin from a template, and print the commands that build, test and run it.
     New(new::New),
-    /// Make a component from the module that a compiler made.
+    /// Convert a core WebAssembly module into a component.
     Componentize(componentize::Componentize),
-    /// Show what a component is, without running it.
+    /// Describe a component without running it.
     Inspect(inspect::Inspect),
-    /// Check everything that loading the plugin would check.
+    /// Run all the checks that the gateway runs when it loads the plugin.
     Check(check::Check),
     /// Show what the plugin decides about requests.
     Run(run::Run),

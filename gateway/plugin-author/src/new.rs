@@ -25,8 +25,8 @@ pub(crate) struct New {
     /// The language to write it in.
     #[arg(long, value_enum)]
     lang: Language,
-    /// Create a plugin that interprets the responses of your API and probes it about lost ones,
-    /// instead of a plugin that finds keys. For go and c.
+    /// Create a plugin that interprets the responses of your API and asks it about requests whose
+    /// response was lost, instead of a plugin that finds keys. Available for go and c.
     #[arg(long)]
     answers: bool,
     /// Where to put it: a directory that does not exist, or is empty.

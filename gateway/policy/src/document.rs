@@ -75,7 +75,7 @@ table! {
             see "[Editions](#editions)";
             example 2;
         },
-        /// Where clients connect, and the limits for each client.
+        /// The address to which clients connect, and the limits for each client.
         "listener" => listener: Section<ListenerDocument> { absent "its defaults"; },
         /// TLS between clients and the gateway.
         "tls" => tls: Section<TlsDocument> { absent "no TLS"; },
@@ -88,12 +88,14 @@ table! {
         "store" => store: Section<StoreDocument> { absent "its defaults"; },
         /// How the gateway stops.
         "drain" => drain: Section<DrainDocument> { absent "its defaults"; },
-        /// Secrets by name. Keep them out of files: `ONCEGATE_SECRETS__NAME`.
+        /// Secrets by name. Keep them out of policy files by using the environment variable
+        /// `ONCEGATE_SECRETS__NAME`.
         "secrets" => secrets: Section<Secrets> {},
         /// Encryption of responses and fingerprints in the store.
         "sealing" => sealing: Section<SealingDocument> { absent "its defaults"; },
-        /// The keys that encrypt records, by name: 32 random bytes in base64 or hexadecimal. All of
-        /// them decrypt; the one that `sealing.current` names encrypts. Keep them out of files:
+        /// The keys that encrypt records, by name: 32 random bytes in base64 or hexadecimal. The
+        /// gateway decrypts with any of them, and encrypts with the one in `sealing.current`. Keep
+        /// them out of policy files by using the environment variable
         /// `ONCEGATE_SEALING_KEYS__NAME`.
         "sealing_keys" => sealing_keys: Section<SealingKeysDocument> {},
         /// Resource limits for each plugin.
@@ -102,7 +104,7 @@ table! {
         "plugin_cache" => plugin_cache: Section<PluginCacheDocument> { absent "the user's cache"; },
         /// How plugins with an `oci://` or `https://` address are downloaded and kept.
         "plugin_downloads" => plugin_downloads: Section<PluginDownloadsDocument> { absent "its defaults"; },
-        /// How the gateway's own errors look, and where clients read about them.
+        /// The format of the gateway's own errors, and the URL of their documentation.
         "problems" => problems: Section<ProblemsDocument> {},
         /// Whether requests may be recorded, to test plugins with them.
         "recording" => recording: Section<RecordingDocument> { absent "nothing is recorded"; },
@@ -110,9 +112,9 @@ table! {
         "upstream" => upstreams: Named<UpstreamDocument> {},
         /// Ways to authenticate callers.
         "auth" => auths: Named<AuthDocument> {},
-        /// Plugins, which make keys.
+        /// Plugins, which read or derive the idempotency key of a request.
         "plugin" => plugins: Named<PluginDocument> {},
-        /// What happens to which requests.
+        /// Routes, which select requests and say how the gateway handles them.
         "route" => routes: List<At<RouteDocument>> { absent "required in one of the files"; },
     }
 }

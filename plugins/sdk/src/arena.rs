@@ -1,10 +1,10 @@
 //! An allocator for instances that live for one request.
 //!
-//! It hands out consecutive pieces of what the last page has left behind the guest's data, and gives
-//! nothing back, since the whole memory is thrown away with the instance a few microseconds later.
-//! Two things matter for what an instance costs:
+//! It allocates consecutive blocks from the free space after the guest's data. It never frees
+//! memory, because the whole instance is discarded a few microseconds later. Two things matter for
+//! what an instance costs:
 //!
-//! - The gateway writes all of the memory anew for the next instance. A small guest has one page.
+//! - The gateway resets all of the memory for the next instance. A small guest has one page.
 //! - An ordinary request fits into it: a call of `memory.grow` costs the host a change of page
 //!   protection, several times what the rest of the call costs, and with several threads those
 //!   changes queue up behind one another. A request that needs more still works, by growing.

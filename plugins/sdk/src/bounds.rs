@@ -1,5 +1,5 @@
-//! What every plugin of the gateway can be told besides its own matter: whose key it is, and how
-//! long it is kept. The route's own scope and bounds hold all the same.
+//! Two settings that any plugin can offer: the scope of a key, and its retention. The route's own
+//! scope and retention limits still apply.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -9,14 +9,14 @@ use crate::{Config, Decision, Manifest, Part, Refusal, words};
 /// The fields `scope` and `retention_ms` of a configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Bounds {
-    /// Narrows the scope of the route; empty: that scope as it is.
+    /// Parts that divide the route's scope further. If empty, the route's scope applies unchanged.
     pub scope: Vec<Part>,
-    /// How long the record should be kept; `None`: as the route says.
+    /// How long the record should be kept. With `None`, the route's retention applies.
     pub retention_ms: Option<u64>,
 }
 
 impl Bounds {
-    /// Takes the fields; what is wrong is noted there.
+    /// Reads these fields from the configuration, and records any errors in it.
     pub fn read(config: &mut Config) -> Self {
         let scope = words::list(config, "scope");
         let retention_ms = config.number("retention_ms");
@@ -32,8 +32,8 @@ impl Bounds {
         words::needed(manifest, &self.scope)
     }
 
-    /// Adds them to a key. A request that lacks a part of the scope is refused: its key would be
-    /// everybody's who lacks it too.
+    /// Adds the scope and the retention to a key. A request that lacks a part of the scope is
+    /// refused, because all callers without that part would share their keys.
     pub fn apply(&self, decision: Decision, is_absent: impl Fn(&Part) -> bool) -> Decision {
         let Decision::Track(mut tracking) = decision else { return decision };
         if self.scope.iter().any(is_absent) {
@@ -45,7 +45,7 @@ impl Bounds {
     }
 }
 
-/// Answers 401: it is not known whose key this is.
+/// Refuses the request with 401, because its caller cannot be identified.
 pub fn no_scope(detail: impl Into<String>) -> Decision {
     Decision::Reject(Refusal {
         status: 401,

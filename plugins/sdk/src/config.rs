@@ -1,4 +1,4 @@
-//! Reading a configuration with every mistake named.
+//! Reads a configuration, and reports all of its errors.
 
 use alloc::format;
 use alloc::string::String;
@@ -8,9 +8,9 @@ use serde_json::{Map, Value};
 
 use crate::Problem;
 
-/// The fields of a configuration, taken one by one. What is wrong with them is collected, so
-/// that the operator sees all of it at once, each with its place; what nobody took is refused
-/// as unknown.
+/// The fields of a configuration, which the plugin reads one by one. Errors are collected, so that
+/// the operator sees all of them at once, each with its location. A field that the plugin never
+/// reads is reported as unknown.
 pub struct Config {
     fields: Map<String, Value>,
     known: Vec<&'static str>,
@@ -18,7 +18,7 @@ pub struct Config {
 }
 
 impl Config {
-    /// Reads a JSON object. No text at all and `null` count as an empty object.
+    /// Reads a JSON object. An empty string and `null` count as an empty object.
     pub fn read(text: &str) -> Result<Self, Vec<Problem>> {
         let value = match text.trim_ascii() {
             "" => Value::Null,
@@ -35,7 +35,7 @@ impl Config {
         Ok(Self { fields, known: Vec::new(), problems: Vec::new() })
     }
 
-    /// A text field.
+    /// A string field.
     pub fn text(&mut self, name: &'static str) -> Option<String> {
         let Value::String(text) = self.take(name)? else {
             return self.wrong_type(name, "a string");
@@ -59,7 +59,7 @@ impl Config {
         }
     }
 
-    /// A list of texts.
+    /// A list of strings.
     pub fn texts(&mut self, name: &'static str) -> Option<Vec<String>> {
         let Value::Array(items) = self.take(name)? else {
             return self.wrong_type(name, "a list of strings");
@@ -75,12 +75,13 @@ impl Config {
         Some(texts)
     }
 
-    /// Notes a mistake that only the plugin can see.
+    /// Records an error that the plugin's own validation found.
     pub fn problem(&mut self, at: &str, message: &str) {
         self.problems.push(problem(at, message));
     }
 
-    /// Ends the reading: the mistakes, including every field that was never asked for.
+    /// Finishes reading, and returns the errors. Every field that was never read counts as an
+    /// error.
     pub fn finish(mut self) -> Result<(), Vec<Problem>> {
         for name in self.fields.keys() {
             let at = format!("/{}", name.replace('~', "~0").replace('/', "~1"));

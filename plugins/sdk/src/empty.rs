@@ -6,13 +6,14 @@ use crate::{Config, Part, body, request};
 /// The field `empty_is_missing` of a configuration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct EmptyValues {
-    /// Whether one empty value is enough. Otherwise it may stand beside values that identify the
-    /// operation, as an unused coupon does beside an order number.
+    /// Whether a single empty value makes the key count as missing. Otherwise an empty value is
+    /// allowed together with values that identify the operation, such as an empty coupon with an
+    /// order number.
     is_each_missing: bool,
 }
 
 impl EmptyValues {
-    /// Takes the field; what is wrong is noted there.
+    /// Reads this field from the configuration, and records any error in it.
     pub fn read(config: &mut Config) -> Self {
         Self { is_each_missing: config.boolean("empty_is_missing").unwrap_or(false) }
     }

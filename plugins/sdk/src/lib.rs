@@ -22,10 +22,10 @@
 //! A plugin that parses the body itself gets all of it from [`body::read_all`]. [`body::read`] returns one
 //! piece of at most 64 KiB.
 //!
-//! The crate brings what a guest without the standard library lacks: an allocator that serves a
-//! request without growing memory (see [`arena`]) and a panic handler that traps. Off
-//! WebAssembly only the types and the pure parts exist, so that a plugin's own logic is tested
-//! natively; calling the gateway's functions there panics.
+//! The crate provides what a guest without the standard library lacks: an allocator that serves a
+//! request without growing memory (see [`arena`]) and a panic handler that traps. On targets other
+//! than WebAssembly, only the types and the pure functions work, so that you can test a plugin's
+//! own logic natively. Calling the gateway's functions there panics.
 
 #![no_std]
 
@@ -119,36 +119,37 @@ pub use lists::{json_list, json_set};
 #[doc(hidden)]
 pub use once::Once;
 
-/// A plugin: what it read from its configuration, and the one question it answers.
+/// A plugin. The type holds its configuration, and decides what to do with each request.
 pub trait Plugin: Sized + 'static {
     /// Reads the configuration, a JSON text. Called once on every fresh instance, so it should
     /// be cheap; the manifest must be the same each time.
     fn configure(config: &str) -> Result<(Self, Manifest), Vec<Problem>>;
 
-    /// What to do with the current request, reached through [`request`] and [`body`]. An error
-    /// is a failure of the plugin: the operator reads it, the client does not.
+    /// Decides what to do with the current request, which you read through [`request`] and
+    /// [`body`]. An error counts as a failure of the plugin. Its message is shown to the operator,
+    /// not to the client.
     fn derive(&self) -> Result<Decision, String>;
 }
 
-/// A plugin that also says what an answer of the upstream means. Name it in the export:
+/// A plugin that also says what a response of the upstream means. Name it in the export:
 /// `export!(PerOrder, settle)`.
 pub trait Settle: Plugin {
-    /// What becomes of the key after the current answer, reached through [`answer`]; `None`
-    /// leaves it to the route. After an error nothing is released.
+    /// Decides what happens to the key after the current response, which you read through
+    /// [`answer`]. With `None`, the route's settings decide. After an error the key is never freed.
     fn settle(&self) -> Result<Option<Settlement>, String>;
 }
 
 /// A plugin that also knows how to ask the upstream what became of a key. Name it in the export:
 /// `export!(PerOrder, probe)`.
 pub trait Probe: Plugin {
-    /// How to ask; `None` when this key cannot be asked about.
+    /// Builds the probe request. Returns `None` if this key cannot be probed.
     fn ask(&self, about: &Question) -> Result<Option<ProbeRequest>, String>;
 
-    /// What the answer says, reached through [`answer`].
+    /// Interprets the response to the probe, which you read through [`answer`].
     fn judge(&self, about: &Question) -> Result<Finding, String>;
 }
 
-/// A manifest that needs nothing but the head of the request.
+/// A manifest for a plugin that needs only the request line and headers.
 pub fn manifest(name: &str, version: &str) -> Manifest {
     Manifest {
         name: name.into(),
@@ -159,32 +160,33 @@ pub fn manifest(name: &str, version: &str) -> Manifest {
 }
 
 impl Manifest {
-    /// Declares that the plugin looks at the body or answers with parts of it.
+    /// Declares that the plugin reads the body, or returns parts that refer to it.
     #[must_use]
     pub fn reads_body(mut self) -> Self {
         self.needs |= Needs::BODY;
         self
     }
 
-    /// Asks for a compressed body as what is in it. Without this the plugin, and the parts that it
-    /// answers with, have the bytes that came.
+    /// Asks the gateway to decompress a compressed body. Without this, the plugin and the parts
+    /// that it returns see the bytes as they were sent.
     #[must_use]
     pub fn decodes_body(mut self) -> Self {
         self.attributes.push(("body".into(), "decoded".into()));
         self
     }
 
-    /// Says what a client has to send to get a key here, for the refusal of a request that has
-    /// none: `the header Idempotency-Key`.
+    /// Describes what a client must send to get a key. The text appears in the refusal of a request
+    /// without a key. An example is `the header Idempotency-Key`.
     #[must_use]
     pub fn asks_for(mut self, what: impl Into<String>) -> Self {
         self.attributes.push(("asks-for".into(), what.into()));
         self
     }
 
-    /// Promises that a plain value of this header is the key, and that the decision says nothing else. The
-    /// gateway then reads such keys without running the plugin, and asks it about everything else: no
-    /// value, several lines, or a value with spaces, commas, semicolons, backslashes or inner quotes.
+    /// Promises that a plain value of this header is the key, and that the decision says nothing
+    /// else. The gateway then reads such keys without running the plugin, and calls the plugin in
+    /// all other cases: no value, several lines, or a value with spaces, commas, semicolons,
+    /// backslashes or inner quotes.
     #[must_use]
     pub fn takes_key_from(mut self, header: impl Into<String>) -> Self {
         self.attributes.push(("key-header".into(), header.into()));
@@ -207,12 +209,12 @@ impl Manifest {
     }
 }
 
-/// Track under this key and leave everything else to the route.
+/// Protects the request with this key, and uses the route's settings for everything else.
 pub fn track(key: KeySource) -> Decision {
     Decision::Track(tracking(key))
 }
 
-/// As [`track`], to be filled in further.
+/// Like [`track`], but returns a value on which you can set more fields.
 pub fn tracking(key: KeySource) -> Tracking {
     Tracking {
         key,
@@ -229,7 +231,7 @@ pub fn or() -> Part {
     Part::Other(("or".into(), String::new()))
 }
 
-/// Answer the client with status 400.
+/// Refuses the request with status 400.
 pub fn bad_request(code: &str, detail: impl Into<String>) -> Decision {
     Decision::Reject(Refusal {
         status: 400,
@@ -239,8 +241,8 @@ pub fn bad_request(code: &str, detail: impl Into<String>) -> Decision {
     })
 }
 
-/// Makes a [`Plugin`] the plugin of this component; `settle` and `probe` behind it say that it is
-/// a [`Settle`] and a [`Probe`] as well. The feature `protocol` adds `interpret`, `refuse`,
+/// Makes a [`Plugin`] the plugin of this component; add `settle` and `probe` after the type if it
+/// is a [`Settle`] and a [`Probe`] as well. The feature `protocol` adds `interpret`, `refuse`,
 /// `remember` and `adapt`.
 #[macro_export]
 macro_rules! export {

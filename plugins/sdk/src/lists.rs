@@ -14,7 +14,7 @@ pub fn json_set(at: &str, each: &[&str]) -> Part {
     part("json-set", at, each)
 }
 
-/// The same, where the order counts.
+/// Like the part for an unordered list, but the order of the elements matters.
 #[must_use]
 pub fn json_list(at: &str, each: &[&str]) -> Part {
     part("json-list", at, each)
@@ -28,7 +28,7 @@ fn part(kind: &str, at: &str, each: &[&str]) -> Part {
     Part::Other((kind.into(), argument))
 }
 
-/// Where the list of such a part is; `None` if the argument is not one.
+/// The JSON pointer to the list of such a part, or `None` if the argument is invalid.
 pub(crate) fn at(argument: &str) -> Option<String> {
     if argument.is_empty() || words::is_pointer(argument) {
         return Some(argument.to_owned());

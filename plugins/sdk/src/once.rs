@@ -3,7 +3,7 @@
 use alloc::string::String;
 use core::cell::OnceCell;
 
-/// Holds the plugin between `configure` and what it is asked.
+/// Holds the plugin from `configure` until the gateway calls it.
 pub struct Once<T>(OnceCell<T>);
 
 // SAFETY: components of this interface are built without threads (the gateway refuses shared
@@ -24,7 +24,8 @@ impl<T> Once<T> {
         let _ = self.0.set(plugin);
     }
 
-    /// The plugin; before `configure` an error, which the gateway never causes.
+    /// Returns the plugin. This fails before `configure`, but the gateway always calls `configure`
+    /// first.
     pub fn configured(&self) -> Result<&T, String> {
         self.0.get().ok_or_else(|| "not configured yet".into())
     }

@@ -16,8 +16,8 @@ use crate::{Manifest, Meaning, Plugin};
 
 /// A plugin that says what the upstream's messages mean.
 pub trait Interpret: Plugin {
-    /// What the current message means, which [`answer`](crate::answer) shows. `None` says nothing.
-    /// After an error the outcome is unknown.
+    /// What the current message means, which [`answer`](crate::answer) shows. `None` gives the
+    /// message no meaning. After an error the outcome is unknown.
     fn interpret(&self) -> Result<Option<Interpretation>, String>;
 }
 
@@ -27,13 +27,13 @@ pub trait Refuse: Plugin {
     fn refuse(&self, why: &GatewayRefusal) -> Result<Option<Response>, String>;
 }
 
-/// A plugin that stores something of the first request for its replays.
+/// A plugin that stores data from the first request, for use in its replays.
 pub trait Remember: Plugin {
     /// What [`Adapt::adapt`] gets as `remembered`.
     fn remember(&self) -> Result<Vec<u8>, String>;
 }
 
-/// A plugin that fits a replay to the retry.
+/// A plugin that edits a replayed response so that it matches the retry.
 pub trait Adapt: Plugin {
     /// The changes to the current message, which [`answer`](crate::answer) shows.
     fn adapt(&self, about: &Replay) -> Result<Vec<Edit>, String>;
@@ -41,7 +41,7 @@ pub trait Adapt: Plugin {
 
 impl Manifest {
     /// Asks for the one message of a gRPC, gRPC-Web or Connect call as the body, and includes
-    /// [`Manifest::reads_body`]. Without exactly one message, [`body`](crate::body) answers
+    /// [`Manifest::reads_body`]. Without exactly one message, [`body`](crate::body) returns
     /// `NotForm`.
     #[must_use]
     pub fn reads_message(mut self) -> Self {

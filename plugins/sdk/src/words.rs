@@ -1,4 +1,4 @@
-//! The words in which the configuration of a plugin names parts of a request.
+//! The names for parts of a request in a plugin's configuration.
 
 use alloc::format;
 use alloc::string::String;
@@ -6,13 +6,13 @@ use alloc::vec::Vec;
 
 use crate::{Config, Manifest, Part, body, lists, request};
 
-/// What the words are, for messages.
+/// The list of valid names, for error messages.
 const WORDS: &str = "method, path, query, route, principal, media-type, body, body-json, \
     body-multipart, form, header:NAME, query:NAME, path-param:NAME, json:/POINTER, \
     json-set:/POINTER, json-list:/POINTER, form:NAME, \
     text:ANYTHING";
 
-/// One word, such as `method` or `header:X-Request-Id`. The error is for the operator.
+/// Parses one name, such as `method` or `header:X-Request-Id`. The error is for the operator.
 pub fn parse(word: &str) -> Result<Part, String> {
     let part = match word {
         "method" => Part::Method,
@@ -47,7 +47,7 @@ fn parse_named(word: &str) -> Result<Part, String> {
     }
 }
 
-/// Said of a text that is no JSON pointer.
+/// The error message for a string that is not a JSON pointer.
 pub const NOT_A_POINTER: &str =
     "is not a JSON pointer: it begins with / and writes ~ as ~0 and / in a name as ~1";
 
@@ -58,8 +58,8 @@ pub fn is_pointer(text: &str) -> bool {
     text.starts_with('/') && text.split('~').skip(1).all(escaped)
 }
 
-/// The list of words in the field `name` of a configuration; what is wrong with it is noted
-/// there.
+/// Reads the list of part names in the field `name` of a configuration, and records any errors in
+/// it.
 pub fn list(config: &mut Config, name: &'static str) -> Vec<Part> {
     let words = config.texts(name).unwrap_or_default();
     let mut parts = Vec::with_capacity(words.len());
@@ -116,8 +116,8 @@ pub fn needed<'a>(mut manifest: Manifest, parts: impl IntoIterator<Item = &'a Pa
     manifest
 }
 
-/// Whether the current request lacks a part that was asked for *by name*. Parts that every
-/// request has, if only as an empty one, are never absent.
+/// Whether the current request lacks a part that was asked for *by name*. Parts that every request
+/// has, even if they are empty, are never absent.
 pub fn is_absent(part: &Part) -> bool {
     match part {
         Part::Header(name) => request::header_values(name).is_empty(),

@@ -1,4 +1,5 @@
-// What the payments service says about a payment. No gateway here, so that the test needs none.
+// What the payments service says about a payment. This code does not call the gateway, so it can be
+// tested without one.
 
 #ifndef PAYMENT_H
 #define PAYMENT_H
@@ -8,19 +9,19 @@
 typedef enum {
     PAYMENT_UNKNOWN,
     PAYMENT_BOOKED,  // It was made.
-    PAYMENT_PENDING, // It was taken, and will be made or refused.
-    PAYMENT_REFUSED, // It was not taken, and will not be.
+    PAYMENT_PENDING, // It was accepted, and will be made or refused later.
+    PAYMENT_REFUSED, // It was not accepted, and never will be.
 } payment_state;
 
-// Reads the member `state` of an answer. `json` is JSON text: a string with its quotes, or nothing.
+// Reads the field `state` of a response. `json` is JSON text: a string with its quotes, or nothing.
 payment_state payment_of(const char *json);
 
-// Reads the list of the payments with one key. The service lists a payment before it does anything, so an
-// empty list is a promise. `first` is the state of the first payment.
+// Reads the list of the payments with one key. The service lists a payment before it does anything,
+// so an empty list proves that no payment was made. `first` is the state of the first payment.
 payment_state payment_listed(const char *list, const char *first);
 
-// Writes where the service lists the payments with this key, and a zero. `path` has room for
-// `PAYMENT_PATH(len)` bytes.
+// Writes the path at which the service lists the payments with this key, as a null-terminated
+// string. `path` must have room for `PAYMENT_PATH(len)` bytes.
 void payment_path(const char *key, size_t len, char *path);
 #define PAYMENT_PATH(len) (32 + 3 * (len))
 

@@ -1,7 +1,7 @@
-// Knows what the payments service answers.
+// A plugin that interprets the responses of the payments service.
 //
-// What is returned to the gateway is freed by generated code, so it must come from `malloc`:
-// texts by `answers_string_dup`, never by `answers_string_set`.
+// What is returned to the gateway is freed by generated code, so it must come from `malloc`. Create
+// strings with `answers_string_dup`, never with `answers_string_set`.
 
 #include "gateway/answers.h"
 #include "payment.h"
@@ -9,7 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-// An answer that will not be the last word is kept as long as a client waits for it.
+// A response that is not final is kept only as long as a client waits for it.
 static const uint64_t PENDING_MS = 60000;
 
 bool exports_answers_configure(answers_string_t *config, answers_manifest_t *manifest,
@@ -27,13 +27,13 @@ bool exports_answers_configure(answers_string_t *config, answers_manifest_t *man
     return true;
 }
 
-// Finds no key: another plugin of the route does.
+// Finds no key, because another plugin of the route does that.
 bool exports_answers_derive(answers_decision_t *decision, answers_string_t *error) {
     decision->tag = ONCEGATE_PLUGIN_TYPES_DECISION_PASS;
     return true;
 }
 
-// A value in the answer as canonical text, or nothing.
+// A value from the response as canonical JSON, or empty if it is missing.
 static const char *json(const char *place) {
     answers_string_t pointer;
     answers_string_set(&pointer, place);
@@ -46,10 +46,10 @@ static const char *json(const char *place) {
     return text;
 }
 
-// Says what the answer to a payment means.
+// Says what the response to a payment request means.
 bool exports_answers_settle(answers_option_settlement_t *settled, answers_string_t *error) {
     payment_state state = payment_of(json("/state"));
-    // What is not known is left to the route.
+    // For any other state, the route's settings decide.
     *settled = (answers_option_settlement_t){.is_some = state != PAYMENT_UNKNOWN};
     settled->val.keep = true;
     settled->val.meaning = state == PAYMENT_REFUSED ? ONCEGATE_PLUGIN_TYPES_MEANING_RELEASE
@@ -58,7 +58,7 @@ bool exports_answers_settle(answers_option_settlement_t *settled, answers_string
     return true;
 }
 
-// Says how the service is asked about a payment whose answer was lost.
+// Builds the probe request for a payment whose response was lost.
 bool exports_answers_ask(answers_question_t *about, answers_option_probe_request_t *asked,
                          answers_string_t *error) {
     char *path = malloc(PAYMENT_PATH(about->key.len));
@@ -73,7 +73,8 @@ bool exports_answers_ask(answers_question_t *about, answers_option_probe_request
     return true;
 }
 
-// Reads the answer to that. `never-happened` is a promise: the gateway sends the payment again.
+// Reads the response to the probe. Return `never-happened` only if it is certain, because the
+// gateway then sends the payment again.
 bool exports_answers_judge(answers_question_t *about, answers_finding_t *finding,
                            answers_string_t *error) {
     payment_state state = payment_listed(json(""), json("/0/state"));

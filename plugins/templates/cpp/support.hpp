@@ -1,4 +1,4 @@
-// Texts and lists for the gateway's functions.
+// Strings and lists for the gateway's functions.
 //
 // Generated code frees what the plugin returns, so make that with `owned` and `list`.
 
@@ -13,12 +13,12 @@
 
 using Text = plugin_string_t;
 
-// A text for the length of one call.
+// A borrowed string that is valid during one call.
 inline Text borrowed(std::string_view text) {
     return {reinterpret_cast<uint8_t *>(const_cast<char *>(text.data())), text.size()};
 }
 
-// A text that the gateway's side frees.
+// A string that the generated code frees.
 inline Text owned(std::string_view text) {
     Text copy;
     plugin_string_dup_n(&copy, text.data(), text.size());

@@ -1,4 +1,5 @@
-// A plugin of the gateway. What it does is in export_wit_world and payment; gateway is generated.
+// A plugin of the gateway. Its logic is in the packages export_wit_world and payment. The directory
+// gateway is generated.
 package main
 
 import _ "order-key/gateway/wit_exports"

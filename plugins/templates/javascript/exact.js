@@ -1,8 +1,9 @@
 // JSON with its numbers as they were written.
 
 /**
- * As `JSON.parse`, which alone would make 9007199254740992 of 9007199254740993, and one order of
- * two. `JSON.stringify` writes the numbers as they were, and `Number(price.rawJSON)` calculates.
+ * Like `JSON.parse`, but keeps every digit. `JSON.parse` rounds 9007199254740993 to
+ * 9007199254740992, which would give two orders the same key. `JSON.stringify` writes the numbers
+ * unchanged. To calculate with one, use `Number(price.rawJSON)`.
  */
 export function parse(text) {
   return JSON.parse(text, (_name, value, { source }) =>

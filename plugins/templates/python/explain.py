@@ -19,7 +19,8 @@ def explained(function: Callable[P, R]) -> Callable[P, R]:
 
     def call(*args: P.args, **kwargs: P.kwargs) -> R:
         if PathFinder in sys.meta_path:
-            # The build is over. Looking for a module's file or printing a warning would now trap.
+            # The build has finished at this point. Looking for a module's file or printing a
+            # warning would now trap.
             sys.meta_path.remove(PathFinder)
             warnings.showwarning = lambda message, *_: log.write(log.Level.WARN, str(message))
         try:

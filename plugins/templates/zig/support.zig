@@ -1,4 +1,4 @@
-//! Texts and lists for the gateway's functions, and the message of a panic.
+//! Strings and lists for the gateway's functions, and the message of a panic.
 //!
 //! Generated code frees what the plugin returns, so make that with `owned` and `list`.
 
@@ -7,19 +7,19 @@ const c = @import("gateway/plugin.zig");
 
 const allocator = std.heap.c_allocator;
 
-/// A text for the length of one call.
+/// A borrowed string that is valid during one call.
 pub fn borrowed(text: []const u8) c.plugin_string_t {
     // The address of an empty slice may lie outside the memory, which the gateway refuses.
     if (text.len == 0) return .{ .ptr = null, .len = 0 };
     return .{ .ptr = @constCast(text.ptr), .len = text.len };
 }
 
-/// A text that the gateway's side frees.
+/// A string that the generated code frees.
 pub fn owned(text: []const u8) c.plugin_string_t {
     return borrowed(allocator.dupe(u8, text) catch @panic("out of memory"));
 }
 
-/// A list that the gateway's side frees.
+/// A list that the generated code frees.
 pub fn list(comptime List: type, items: []const Item(List)) List {
     if (items.len == 0) return .{ .ptr = null, .len = 0 };
     const copy = allocator.dupe(Item(List), items) catch @panic("out of memory");
@@ -34,7 +34,7 @@ pub fn equals(text: c.plugin_string_t, other: []const u8) bool {
     return if (text.len == 0) other.len == 0 else std.mem.eql(u8, text.ptr[0..text.len], other);
 }
 
-/// A panic is a trap, which has no message. The gateway takes the last error in the log for it.
+/// A panic is a trap, which has no message. The gateway shows the last logged error instead.
 pub const panic = std.debug.FullPanic(struct {
     fn explain(message: []const u8, _: ?usize) noreturn {
         var text = borrowed(message);

@@ -22,7 +22,8 @@ use crate::template::Template;
 table! {
     /// A whole file.
     FileDocument {
-        /// Which defaults apply. Write `edition = 2` in a new file.
+        /// The set of defaults for settings that the file leaves out. Write `edition = 2` in a new
+        /// file.
         "edition" => edition: Edition { default 1; see "[Editions](#editions)"; },
         /// Metrics and health.
         "admin" => admin: Section<AdminDocument> { absent "its defaults"; },
@@ -32,9 +33,9 @@ table! {
         "gateway" => gateway: Section<GatewayDocument> {},
         /// The Kafka cluster.
         "kafka" => kafka: Section<KafkaDocument> {},
-        /// Relays: each delivers the rows of one outbox table.
+        /// The relays. Each one delivers the rows of one outbox table.
         "relay" => relays: Named<RelayDocument> {},
-        /// Consumers: each delivers the records of topics.
+        /// The consumers. Each one delivers the records of one or more Kafka topics.
         "consumer" => consumers: Named<ConsumerDocument> {},
     }
 }
@@ -45,7 +46,7 @@ pub(crate) const SECTIONS: &[&str] = &["admin", "database", "gateway", "kafka"];
 table! {
     /// `[admin]`
     AdminDocument {
-        /// Where `/metrics`, `/livez` and `/readyz` are.
+        /// The address that serves `/metrics`, `/livez` and `/readyz`.
         "address" => address: SocketAddr { default "127.0.0.1:9901"; },
     }
 }
@@ -67,7 +68,7 @@ table! {
         /// The guarded route to which each event is sent. It can have [placeholders](#placeholders), and can begin
         /// with a method and a space.
         "path" => path: RequestPath { absent "only events with a path in `paths` are sent"; example "/v1/charges"; },
-        /// Other routes, by the event's type.
+        /// Routes for specific event types. They take precedence over the general route.
         "paths" => paths: Named<RequestPath> {},
         /// `POST`, `PUT`, `PATCH`, `DELETE` or a placeholder, for paths that do not begin with a
         /// method.
@@ -90,12 +91,14 @@ table! {
             default 100;
             from 1 to 10_000;
         },
-        /// How many bytes of events one process holds at a time. The last row of a claim may exceed it.
+        /// How many bytes of events one process holds at a time. The last row of a claimed batch
+        /// may exceed this limit.
         "memory" => memory: Size {
             default "16MiB";
             from "64KiB" to "4GiB";
         },
-        /// A larger row is parked without being read. Its headers count too.
+        /// The maximum size of a row, including its headers. A larger row is parked (set aside for
+        /// an operator) without being read.
         "max_payload" => max_payload: Size {
             default "65MiB";
             from "1KiB" to "512MiB";
@@ -105,8 +108,8 @@ table! {
             default "200ms";
             from "10ms" to "1m";
         },
-        /// How long a batch may take, from its claim to the last response. After SIGTERM the
-        /// running batches have the rest of this time.
+        /// How long a batch may take, from its claim to the last response. After SIGTERM, running
+        /// batches may continue until this time is up.
         "deadline" => deadline: Duration {
             default "60s";
             from "1s" to "1h";
@@ -148,7 +151,7 @@ table! {
         /// The guarded route to which each event is sent. It can have [placeholders](#placeholders), and can begin
         /// with a method and a space.
         "path" => path: RequestPath { absent "only events with a path in `paths` are sent"; example "/v1/charges"; },
-        /// Other routes, by the event's type.
+        /// Routes for specific event types. They take precedence over the general route.
         "paths" => paths: Named<RequestPath> {},
         /// `POST`, `PUT`, `PATCH`, `DELETE` or a placeholder, for paths that do not begin with a
         /// method.
@@ -158,10 +161,11 @@ table! {
         "pass_headers" => pass_headers: List<String> { absent "none"; example ["tenant", "x-*"]; },
         /// Additional headers, by name. Their values can have placeholders.
         "headers" => headers: Named<Template> {},
-        /// An outbox table, instead of a route: each event becomes a row there and a row in
-        /// `processed`, in one transaction. A relay then delivers it.
+        /// An outbox table to write events to, instead of sending them to a route. Each event is
+        /// inserted there and into the `processed` table in one transaction. A relay then delivers
+        /// it.
         "outbox" => outbox: String { example "outbox_event"; },
-        /// The table of processed events, for `outbox`.
+        /// The table that records which events were processed. It is used only with `outbox`.
         "processed" => processed: String { default "processed_event"; },
         /// How long processed events are remembered. Must be longer than the topics keep their
         /// records.
@@ -203,7 +207,8 @@ table! {
             default 100;
             from 1 to 10_000;
         },
-        /// How long one attempt may take. After SIGTERM the running ones have the rest of this time.
+        /// How long one attempt may take. After SIGTERM, running attempts may continue until this
+        /// time is up.
         "deadline" => deadline: Duration {
             default "60s";
             from "1s" to "1h";

@@ -10,14 +10,16 @@ table! {
     ColumnsDocument {
         /// The event's own id, unique in the table.
         "id" => id: String { default "id"; },
-        /// What the event is about. Events of one aggregate keep their order.
+        /// The id of the aggregate, which is the entity that the event is about, such as an order.
+        /// Events of one aggregate keep their order.
         "aggregate_id" => aggregate_id: String { default "aggregate_id"; },
         /// The kind of event.
         "event_type" => event_type: String { default "event_type"; },
-        /// What is sent: `json`, `jsonb`, `text` or `bytea`. NULL is a tombstone in a topic, and an empty
-        /// body for a route.
+        /// The payload, of type `json`, `jsonb`, `text` or `bytea`. NULL is sent to a topic as a
+        /// tombstone, and to a route as an empty body.
         "payload" => payload: String { default "payload"; },
-        /// One of the `statuses`: text, an enumeration or a number.
+        /// The row's status, which is one of the values in `statuses`. The column can be text, an
+        /// enumeration or a number.
         "status" => status: String { default "status"; },
         /// When the row was written.
         "created_at" => created_at: String { default "created_at"; },
@@ -25,13 +27,13 @@ table! {
         "locked_at" => locked_at: String { default "locked_at"; },
         /// When it was published.
         "published_at" => published_at: String { default "published_at"; },
-        /// A number that rises with each row, for the order.
+        /// A number that increases with each row. It determines the order of delivery.
         "seq" => seq: String { default "seq"; },
         /// Which claim the row belongs to.
         "claim" => claim: String { default "claim"; },
         /// How often sending it has failed.
         "attempts" => attempts: String { default "attempts"; },
-        /// When it is due. NULL means now.
+        /// The earliest time of the next attempt. NULL means immediately.
         "next_at" => next_at: String { default "next_at"; },
         /// Why the last attempt failed.
         "last_error" => last_error: String { default "last_error"; },

@@ -38,8 +38,9 @@ pub(super) struct Check {
     /// A policy file (TOML or YAML), or a directory of them.
     #[arg(long, value_name = "PATH", default_value = DEFAULT_FILE)]
     config: PathBuf,
-    /// The policy that is in use now, to compare with: policy files, a saved /status (*.json), the
-    /// URL of an admin listener, or `store` for the policy history in the new policy's store.
+    /// Compare the new policy with the one that is in use now. Give its policy files, a saved
+    /// /status (*.json), the URL of an admin listener, or `store` for the policy history in the new
+    /// policy's store.
     #[arg(long, value_name = "PATH|URL|store")]
     against: Option<String>,
     /// An OpenAPI document (3.0 or 3.1, JSON or YAML) to compare the routes with.

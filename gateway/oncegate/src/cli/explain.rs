@@ -53,7 +53,7 @@ pub(super) struct Explain {
     /// The body; `@FILE` reads it from a file.
     #[arg(short = 'd', long = "data", value_name = "BODY", default_value = "")]
     data: String,
-    /// Treat this as the authenticated caller, instead of using the route's authenticator.
+    /// Use this value as the authenticated caller, instead of using the route's authenticator.
     #[arg(long = "as", value_name = "PRINCIPAL")]
     principal: Option<String>,
     /// Path and query, or a whole URL.

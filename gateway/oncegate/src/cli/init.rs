@@ -64,12 +64,12 @@ pub(super) struct Init {
     /// them. Join several with commas. NAME:/PATH moves a recipe to another path.
     #[arg(long, value_name = "KINDS", conflicts_with = "openapi")]
     api: Option<String>,
-    /// What identifies a caller: `jwt` (the user in a token of an OpenID provider), `authorization`
-    /// (a token that does not change between retries), header:NAME, cookie:NAME, a header and a
-    /// cookie with a comma between them, or `anyone` if all callers may see each other's responses.
-    /// Not needed for a recipe that knows its caller, such as webhooks. With `jwt` or --userinfo,
-    /// further headers and cookies identify API keys and guests, as in
-    /// `jwt,header:X-Api-Key,cookie:cart`.
+    /// What identifies a caller. Use `jwt` for the user in a token from an OpenID provider, or
+    /// `authorization` for a token that does not change between retries. You can also give
+    /// header:NAME, cookie:NAME, or both with a comma between them. Use `anyone` only if all
+    /// callers may see each other's responses. Not needed for a recipe that knows its caller, such
+    /// as webhooks. With `jwt` or --userinfo, further headers and cookies identify API keys and
+    /// guests, as in `jwt,header:X-Api-Key,cookie:cart`.
     #[arg(long, value_name = "CALLER")]
     caller: Option<String>,
     #[command(flatten)]
@@ -82,9 +82,9 @@ pub(super) struct Init {
     /// shopify, slack, square or stripe.
     #[arg(long, value_name = "SENDER")]
     sender: Option<String>,
-    /// A handler that keeps receipts, and so runs exactly once: a path for POST, or such as 'PUT
-    /// /orders/{id}'. Repeat it for each handler. Other write requests under the json recipe run at
-    /// most once.
+    /// A handler that keeps receipts, and therefore runs exactly once. Give its path if the method
+    /// is POST, or else a method and a path, such as 'PUT /orders/{id}'. Repeat it for each
+    /// handler. Other write requests under the json recipe run at most once.
     #[arg(long, value_name = "PATH", conflicts_with = "openapi")]
     receipts: Vec<ReceiptHandler>,
     /// An OpenAPI document. Each of its write operations gets a route in shadow mode.
@@ -92,7 +92,7 @@ pub(super) struct Init {
     openapi: Option<PathBuf>,
     #[arg(long, value_name = "URL", requires = "openapi", help = openapi::SERVER_HELP)]
     server: Option<String>,
-    /// Where the gateway listens, if not at 127.0.0.1:8080.
+    /// The address on which the gateway listens. The default is 127.0.0.1:8080.
     #[arg(long, value_name = "ADDRESS")]
     listen: Option<SocketAddr>,
     /// The policy file to write; `-` is standard output.

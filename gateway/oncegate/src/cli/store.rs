@@ -31,20 +31,23 @@ pub(super) struct Store {
 
 #[derive(Subcommand)]
 enum StoreCommand {
-    /// Copy records, ledger and policy history to another store. Run it again to continue or to catch up.
+    /// Copy records, ledger and policy history to another store. Run it again to resume, or to copy
+    /// what has changed since.
     #[command(after_help = EXAMPLES)]
     Copy(CopyStore),
-    /// Allow gateways to execute requests with a store again: cancel a move, or open a copy.
+    /// Let gateways use a store that is closed. Use this to cancel a move, or to start using a
+    /// copy.
     Unmark(Unmark),
 }
 
 #[derive(Args)]
 struct CopyStore {
     /// The source: the URL of a store, or a policy that names it. ONCEGATE_FROM_PASSWORD sets its
-    /// password, and so on for each field of the section `store`.
+    /// password. The other fields of the section `store` have similar variables.
     #[arg(long, value_name = "STORE")]
     from: String,
-    /// The target, in the same way, with ONCEGATE_TO_PASSWORD and so on.
+    /// The target: the URL of a store, or a policy that names it. ONCEGATE_TO_PASSWORD and similar
+    /// variables set its fields.
     #[arg(long, value_name = "STORE")]
     to: String,
     /// Close the source permanently, and open the target. Without this, gateways refuse to use the
@@ -65,7 +68,8 @@ struct CopyStore {
 
 #[derive(Args)]
 struct Unmark {
-    /// The URL of a store, or a policy that names it. ONCEGATE_STORE__PASSWORD and so on apply.
+    /// The URL of a store, or a policy that names it. Variables such as ONCEGATE_STORE__PASSWORD
+    /// set its fields.
     #[arg(value_name = "STORE")]
     store: String,
     /// Open the store even if it may lack records. The keys of missing records run again when they

@@ -18,7 +18,7 @@ table! {
     AuthDocument {
         /// Callers send a signed token (JWT) in `Authorization: Bearer`.
         "jwt" => jwt: JwtDocument {},
-        /// Callers send a key that you gave out.
+        /// Callers send an API key that you issued.
         "api_key" => api_key: ApiKeyDocument {},
         /// Callers present a TLS client certificate. Its subject identifies the caller.
         "client_certificate" => client_certificate: CertificateName {},
@@ -30,18 +30,19 @@ table! {
 table! {
     /// `jwt = { … }` of an authenticator
     JwtDocument {
-        /// The issuer's public keys (a JSON Web Key Set): a file, relative to the file that names it and
-        /// watched for changes, or an upstream and the path there.
+        /// The issuer's public keys (a JSON Web Key Set). Give either a file, or an upstream and a
+        /// path on it. A file is relative to the policy file, and is read again when it changes.
         "keys" => keys: JwtKeysField {
             required "";
             example { "upstream": "identity", "path": "/.well-known/jwks.json" };
         },
-        /// What `iss` must be.
+        /// The value that the token's `iss` claim must have.
         "issuer" => issuer: String {
             required "";
             example "https://id.example.com/";
         },
-        /// What `aud`, or the claim in `audience_claim`, must contain. With a list, one of them is enough.
+        /// The audience that the token's `aud` claim must contain (or the claim in
+        /// `audience_claim`). If you give a list, the token needs only one of its values.
         "audience" => audience: OneOrMore<String> {
             required ": without it, a token for another service would be accepted";
             example "payments";
@@ -53,15 +54,15 @@ table! {
             see "[Scope](scopes.md)";
             example "client_id";
         },
-        /// Which algorithms may sign. Shared secrets (`HS256`) are not possible.
+        /// The signature algorithms that are accepted. Shared secrets (`HS256`) are not supported.
         "algorithms" => algorithms: List<JwtAlgorithm> {
             required ": the sender of a token must not choose how it is checked";
             example ["RS256"];
         },
         /// The claim that identifies the caller. Its value is text or a whole number.
         "claim" => claim: String { default "sub"; },
-        /// The claims that say for which organization or tenant the user acts. Each tenant of a user has its
-        /// own keys. A token may lack any of these claims.
+        /// The claims that identify the organization or tenant for which the user acts. A user's
+        /// idempotency keys are separate for each tenant. A token may lack any of these claims.
         "tenant" => tenant: List<TenantField> {
             absent "none, with a warning if tokens have a usual tenant claim";
             see "[Tenants](scopes.md#tenants)";
@@ -78,8 +79,8 @@ table! {
             required "";
             example "identity";
         },
-        /// The path at `upstream`: of the key set, or of the issuer's metadata (OpenID discovery or
-        /// RFC 8414).
+        /// The path at `upstream` that serves the key set, or the issuer's metadata (OpenID
+        /// discovery or RFC 8414).
         "path" => path: String {
             required "";
             example "/.well-known/jwks.json";
@@ -116,7 +117,7 @@ impl Read for JwtKeysField {
 table! {
     /// `api_key = { … }` of an authenticator
     ApiKeyDocument {
-        /// The header that the key comes in.
+        /// The header that carries the API key.
         "header" => header: Header {
             required "";
             example "X-Api-Key";
@@ -151,19 +152,20 @@ table! {
             required ": the part of the service's response that names the caller";
             example "X-Account";
         },
-        /// The fields of that JSON which say for which organization or tenant the user acts. Each tenant of
-        /// a user has its own keys.
+        /// The fields of the service's JSON response that identify the organization or tenant for
+        /// which the user acts. A user's idempotency keys are separate for each tenant.
         "tenant" => tenant: List<TenantField> {
             see "[Tenants](scopes.md#tenants)";
             example ["/session/activeOrganizationId"];
         },
         /// Whether `X-Forwarded-Uri` has the path as the client sent it, for a service that checks
-        /// signatures. Its rules for paths must then handle every spelling.
+        /// signatures. The service's own rules for paths must then handle every way to write the
+        /// same path.
         "raw_path" => raw_path: bool {
             default false;
             see "[Spelling](routing.md#spelling)";
         },
-        /// How long the service may take.
+        /// The timeout of a request to the service.
         "timeout" => timeout: Duration {
             default "2s";
             from "10ms" to "30s";

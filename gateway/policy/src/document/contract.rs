@@ -43,7 +43,8 @@ const CREDENTIAL_WORDS: [&str; 11] = [
 table! {
     /// `contract = { … }` of a route
     ContractDocument {
-        /// The preset to begin with. The other fields add to it, or replace its values.
+        /// The preset on which the contract is based. The other fields add to it, or replace its
+        /// values.
         "preset" => preset: Preset {
             see "[Presets](contracts.md#presets)";
             example "stripe";
@@ -51,8 +52,8 @@ table! {
         /// The format of refusals, by the gateway's code, by status (`503`) or by class (`4xx`,
         /// `5xx`).
         "refusals" => refusals: Refusals { example { "key-reused": { "status": 409 } }; },
-        /// Request headers that are copied to every response, at most 32. No credentials or
-        /// cookies.
+        /// Request headers that are copied to every response, at most 32. Credentials and cookies
+        /// are not allowed.
         "echo" => echo: List<At<EchoHeader>> { example ["Request-Id"]; },
         /// A header that tells SDKs whether to retry after an error: `true` or `false`.
         "should_retry" => should_retry: AnswerHeader {

@@ -13,8 +13,9 @@ use crate::values::json::JsonText;
 table! {
     /// `[plugin.NAME]`
     PluginDocument {
-        /// A plugin that comes with the gateway; the path of a `.wasm` component, relative to the file
-        /// that names it; `oci://REGISTRY/REPOSITORY@sha256:DIGEST`; or an `https://` URL with `sha256`.
+        /// Where the plugin comes from. This is a built-in plugin, the path of a `.wasm` component
+        /// relative to the policy file, `oci://REGISTRY/REPOSITORY@sha256:DIGEST`, or an `https://`
+        /// URL together with `sha256`.
         "component" => component: Component {
             required "";
             see "[Built-in plugins](built-in-plugins.md)";
@@ -34,16 +35,16 @@ table! {
             see "[Replacing a plugin](../guide/plugins.md#6-replace-it-by-a-new-version)";
             example "sha256:9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08";
         },
-        /// How many requests of one principal an instance may serve. A value above 1 saves the
-        /// startup time of a heavy runtime, but the plugin can then carry data from one request
-        /// into its result for a later one.
+        /// How many requests of the same authenticated caller one plugin instance may serve. A
+        /// value above 1 saves the startup time of a heavy runtime, but the plugin can then carry
+        /// data from one request into its result for a later one.
         "reuse" => reuse: usize {
             absent "`1`; `100` for `builtin:…`";
             from 1 to 100_000;
             see "[Reused instances](plugins.md#reused-instances)";
         },
-        /// `"frozen"` is for a component that imports WASI. Time stands still, random numbers repeat, and
-        /// nothing outside can be reached.
+        /// `"frozen"` is for a component that imports WASI. The plugin's clock does not advance,
+        /// its random numbers are always the same, and it has no access to files or the network.
         "wasi" => wasi: Wasi { see "[WASI](plugins.md#wasi)"; },
         /// The plugin's own settings. It gets them as JSON.
         "config" => config: JsonText {
@@ -51,8 +52,8 @@ table! {
             example { "header": "Idempotency-Key" };
         },
         /// For `builtin:webhook-id`: verify the sender's signature. A route that lists this plugin
-        /// then refuses every request without a valid one, before any plugin is called. It changes
-        /// no key.
+        /// then refuses every request without a valid one, before any plugin is called. This
+        /// setting does not affect keys.
         "verify" => verify: VerifyDocument {
             absent "no signature is checked";
             see "[Signatures](../guide/webhooks.md#signatures)";
@@ -69,8 +70,8 @@ table! {
             required "";
             example ["stripe", "stripe_former"];
         },
-        /// How far the signed timestamp may be from the gateway's clock. For the styles `standard`,
-        /// `stripe` and `slack`.
+        /// How far the signed timestamp may be from the gateway's clock. It applies to the styles
+        /// `standard`, `stripe` and `slack`.
         "tolerance" => tolerance: Duration {
             default "5m";
             from "1s" to "7d";

@@ -19,8 +19,9 @@ use crate::values::method::Method;
 table! {
     /// `[route.probe]`
     ProbeDocument {
-        /// A plugin that builds the probe request and interprets the response, built for the world
-        /// `probing`. Then leave out `method`, `path`, `completed` and `never_happened`.
+        /// A plugin that builds the probe request and interprets the response. It must be built for
+        /// the WIT world `probing`. If you set this, leave out `method`, `path`, `completed` and
+        /// `never_happened`.
         "plugin" => plugin: At<String> { see "[Probes](probes.md)"; example "payment-state"; },
         /// `GET` or `HEAD`.
         "method" => method: Method { default "GET"; },
@@ -40,8 +41,9 @@ table! {
             default "2s";
             from "10ms" to "30s";
         },
-        /// How long your API may work on a request after the gateway has stopped waiting. "Never happened"
-        /// counts only if the probe was sent later than that.
+        /// How long your API may work on a request after the gateway has stopped waiting. The
+        /// gateway accepts a "never happened" result only from a probe that was sent after this
+        /// time.
         "after" => after: Duration {
             absent "the upstream's timeout";
             from "0s" to "1h";
@@ -85,7 +87,8 @@ table! {
             required "";
             example [200];
         },
-        /// In addition, the response is JSON and has the value of `equals` at this JSON pointer.
+        /// If this is set, the response must also be JSON and have the value of `equals` at this
+        /// JSON pointer.
         "pointer" => pointer: JsonPointer { example "/state"; },
         /// The value at `pointer`.
         "equals" => equals: JsonScalar { example "booked"; },

@@ -31,20 +31,21 @@ use crate::values::method::Method;
 table! {
     /// `[[route]]`
     RouteDocument {
-        /// What the route does. The name is part of every identity, in logs and in metrics.
+        /// The name of the route's operation. It is part of the identity under which each record is
+        /// stored, and it appears in logs and metrics.
         "operation" => operation: Operation {
             required "";
             example "create-payment";
         },
-        /// Which requests take the route.
+        /// The requests that the route matches.
         "match" => matching: MatchDocument {
             required "";
             example { "methods": ["POST"], "path": "/v1/payments" };
         },
-        /// How to treat paths with `%2F`, `//`, `;`, `\` or double encoding. `"check"` accepts them
-        /// if no server could read them as another guarded route, and the key is not derived.
-        /// `"allow"` also accepts derived keys, and declares that the upstream never reads `%2F` as
-        /// a slash.
+        /// How to treat paths with `%2F`, `//`, `;`, `\` or double encoding. `"check"` accepts such
+        /// a path if no server could mistake it for the path of another guarded route, and if the
+        /// key comes from the client. `"allow"` also accepts it with a derived key. With `"allow"`
+        /// you declare that the upstream never reads `%2F` as a slash.
         "ambiguous_paths" => ambiguous_paths: AmbiguousPaths {
             default "check";
             see "[Spelling](routing.md#spelling)";
@@ -60,7 +61,7 @@ table! {
             from "10ms" to "1h";
             example "45s";
         },
-        /// How the gateway's own errors look on this route.
+        /// The format of the gateway's own errors on this route.
         "problem_form" => problem_form: ProblemForm {
             absent "that of the contract's preset, or `problems.form`";
             see "[Errors](headers-and-errors.md#errors)";
@@ -77,24 +78,26 @@ table! {
         "key" => key: List<At<String>> {
             example ["client-key"];
         },
-        /// What happens to a request without a key: refused, or forwarded unprotected and counted.
+        /// Whether a request without a key is refused, or is forwarded without protection and
+        /// counted in the metrics.
         "missing_key" => missing_key: MissingKey {
             default "reject";
             see "[Requests without a key](routing.md#requests-without-a-key)";
         },
         /// What happens to a request that lacks the header, cookie or credential of its scope, such
-        /// as a sign-in. With an authenticator, `"forward"` also lets a bad credential pass if the
-        /// request has no key.
+        /// as a sign-in. If the scope is an authenticator, `"forward"` also forwards a request with
+        /// an invalid credential, as long as it has no key.
         "missing_scope" => missing_scope: MissingKey {
             absent "refused; with a cookie, as `missing_key`";
             example "forward";
         },
-        /// With `true`, only HTML forms need a key or get a derived one. Other bodies, and calls that a
-        /// browser marks as those of a script, are forwarded unprotected unless the client sends a key.
+        /// With `true`, only HTML forms need a key or get a derived one. Requests with other
+        /// bodies, and requests that the browser marks as sent by a script, are forwarded without
+        /// protection unless the client sends a key.
         "only_forms" => only_forms: bool { default false; },
-        /// With `true`, a derived key marks a duplicate only if its caller has sent no other write
-        /// in between. "Revoke, grant, revoke" then runs three times, and a double click runs once.
-        /// It cannot be combined with `scope = "shared"`.
+        /// With `true`, a request with a derived key counts as a duplicate only if the caller has
+        /// sent no other write request since the first one. "Revoke, grant, revoke" then runs three
+        /// times, and a double click runs once. It cannot be combined with `scope = "shared"`.
         "only_consecutive" => only_consecutive: bool { default false; },
         /// With `true` you state that a retry has the same `Authorization` as its first attempt.
         /// Its only effect is to silence the warning about refreshed tokens.
@@ -106,19 +109,20 @@ table! {
             see "[Scope](scopes.md)";
             example { "header": "X-Api-Key" };
         },
-        /// What identifies a caller whom `scope` does not identify. If `scope` is a header, this is
-        /// one other header. If `scope` is an authenticator, this lists headers and
-        /// `"cookie:NAME"`. A credential that belongs to no user, such as an API key, then counts
-        /// as a caller of its own, and your API decides whether to accept it.
+        /// Another way to identify the caller, for requests in which `scope` finds none. If `scope`
+        /// is a header, this is one other header. If `scope` is an authenticator, this lists
+        /// headers and `"cookie:NAME"`. A credential that belongs to no user, such as an API key,
+        /// then counts as a caller of its own, and your API decides whether to accept it.
         "scope_fallback" => scope_fallback: OneOrMore<FallbackEntry> {
             see "[Callers who are not users](scopes.md#callers-who-are-not-users)";
             example "X-Api-Key";
         },
-        /// What must be equal in two requests with the same key.
+        /// The parts of a request that must be equal when its key is used again.
         "fingerprint" => fingerprint: FingerprintDocument { default { "mode": "raw" }; },
         /// What happens to earlier keys after a change of `operation`, `key`, `scope` or
-        /// `fingerprint`: they stay valid until a given time, or are forgotten. A list has one
-        /// table for each change, the oldest first. `oncegate overlap` writes this setting.
+        /// `fingerprint`. They either stay valid until a given time, or are forgotten. After
+        /// several changes, this is a list with one table for each change, the oldest first.
+        /// `oncegate overlap` writes this setting.
         "overlap" => overlap: OverlapField {
             see "[Overlap](../operations/changing.md#overlap)";
             example { "until": "2027-01-31T00:00:00Z", "scope": { "header": "X-Api-Key" } };
@@ -141,7 +145,8 @@ table! {
             from "1s" to "90d";
             example "72h";
         },
-        /// How long clients retry. A shorter `retention` is refused.
+        /// How long your clients keep retrying a request. The policy is invalid if `retention` is
+        /// shorter than this.
         "client_retries_for" => client_retries_for: Duration {
             from "1s" to "90d";
             example "24h";
@@ -160,8 +165,8 @@ table! {
         },
         /// Refuse keys whose record has expired, instead of running the operation again.
         "after_retention" => after_retention: AfterRetentionDocument { example { "refuse_for": "7d" }; },
-        /// How long a reservation lives without renewal. It decides how soon an abandoned key is noticed,
-        /// never whether something runs twice.
+        /// How long a reservation lives without renewal. This determines how soon an abandoned key
+        /// is noticed. It has no effect on whether an operation runs twice.
         "lease" => lease: Duration {
             default "30s";
             from "100ms" to "1h";
@@ -177,8 +182,8 @@ table! {
         /// second request waits without polling, even if the first one runs in another gateway. If
         /// that gateway died, this is noticed when its lease expires. At most 100 requests wait for
         /// one key, and 10,000 in one gateway; further requests get an immediate response. gRPC
-        /// calls wait for 30 seconds by default in every edition. A waiting request joins a running
-        /// stream.
+        /// calls wait for 30 seconds by default in every edition. If the first response is a
+        /// stream, the waiting request receives that stream while it is still running.
         "in_flight" => in_flight: InFlight {
             default "conflict";
             see "[Editions](#editions)";
@@ -189,7 +194,8 @@ table! {
             default 409;
             among [409, 423, 425, 429];
         },
-        /// What the statuses of the upstream mean. gRPC and Connect statuses are written by name:
+        /// Which statuses of the upstream mean that the response is stored, that the key is freed,
+        /// or that the outcome is unknown. gRPC and Connect statuses are written by name:
         /// `"ABORTED"`.
         "settle" => settle: SettleDocument {
             absent "[the usual meanings](statuses.md)";
@@ -210,17 +216,18 @@ table! {
             see "[Probes](probes.md)";
             example { "path": "/payments/{key}", "never_happened": { "status": [404] } };
         },
-        /// What happens to a request when the store does not respond: refused, or forwarded
-        /// unprotected and counted.
+        /// Whether a request is refused when the store does not respond, or is forwarded without
+        /// protection and counted in the metrics.
         "on_store_error" => on_store_error: OnStoreError { default "reject"; },
-        /// What happens to a request when a plugin fails: refused, given to the next plugin, or
-        /// forwarded unprotected and counted. With `"next"`, a plugin that fails only now and then
-        /// gives one operation two keys. If the plugin failed only because the gateway had no
-        /// capacity to run it, the next plugin is not called.
+        /// What happens to a request when a plugin fails. It is refused, passed to the next plugin,
+        /// or forwarded without protection and counted in the metrics. With `"next"`, an
+        /// intermittent failure can give a request and its retry different keys. If the plugin
+        /// failed only because the gateway had no capacity to run it, the next plugin is not
+        /// called.
         "on_plugin_error" => on_plugin_error: OnPluginError { default "reject"; },
         /// The header in which the key is sent to the upstream. Without this field, a derived key
-        /// is sent only with a request that has a body, a `probe` or `on_unknown = "retry"`.
-        /// `false` or `"none"` sends no key, not even the client's.
+        /// is sent only with a request that has a body, or on a route that has a `probe` or
+        /// `on_unknown = "retry"`. `false` or `"none"` sends no key, not even the client's.
         "forward_as" => forward_as: ForwardAs {
             default "Idempotency-Key";
             see "[Requests without a body](../guide/coming-from.md#requests-without-a-body)";
@@ -235,8 +242,8 @@ table! {
             default "1MiB";
             from "1B" to "64MiB";
         },
-        /// The largest response that is kept. A larger one is passed on whole, and a retry is told
-        /// that it was not kept.
+        /// The largest response that is kept. A larger one still reaches the client in full, and a
+        /// retry is told that it was not kept.
         "max_answer" => max_answer: Size {
             default "1MiB";
             from "1B" to "64MiB";
@@ -291,13 +298,14 @@ table! {
 table! {
     /// `match = { … }` of a route
     MatchDocument {
-        /// The path, with `{name}` for one segment and `{*rest}` for all that follows.
+        /// The path pattern. `{name}` matches one segment, and `{*rest}` matches the rest of the
+        /// path.
         "path" => path: PathPattern {
             required "";
             see "[Matching](routing.md#matching)";
             example "/accounts/{account}/payments";
         },
-        /// Methods, in capitals.
+        /// The HTTP methods, in upper case.
         "methods" => methods: List<At<Method>> {
             absent "any";
             example ["POST"];
@@ -319,13 +327,14 @@ table! {
 table! {
     /// `fingerprint = { … }` of a route
     FingerprintDocument {
-        /// How bodies are compared: byte for byte, as JSON, part by part, or each in the format of its
-        /// `Content-Type`.
+        /// How bodies are compared: byte for byte, as JSON, part by part, or in the way that fits
+        /// the request's `Content-Type`.
         "mode" => mode: BodyMode {
             default "raw";
             see "[Fingerprint](keys.md#fingerprint)";
         },
-        /// JSON pointers (RFC 6901) to what is not compared. With `mode = "json"` or `"media-type"`.
+        /// JSON pointers (RFC 6901) to the fields that are not compared. This applies with `mode =
+        /// "json"` or `"media-type"`.
         "ignore" => ignore: List<JsonPointer> { example ["/sent_at"]; },
         /// Additional headers that must be equal.
         "headers" => headers: List<Header> {
@@ -351,7 +360,7 @@ choices! {
 table! {
     /// `scope = { … }` of a route: one of these
     ScopeDocument {
-        /// The name of an authenticator. A key belongs to the caller that it finds.
+        /// The name of an authenticator. A key belongs to the caller that it authenticates.
         "auth" => auth: String { absent "none"; example "customers"; },
         /// A header. A key belongs to the value of this header.
         "header" => header: Header { absent "none"; example "X-Api-Key"; },
@@ -446,9 +455,9 @@ table! {
             absent "unchanged";
             example "pay";
         },
-        /// The plugins before the change, by the names that they have today. While this is set,
-        /// `on_unknown = "retry"` acts as `"hold"`, because the upstream recognizes an attempt by
-        /// its key.
+        /// The plugins that made the key before the change, under their current names. While this
+        /// is set, `on_unknown = "retry"` acts as `"hold"`, because the upstream recognizes an
+        /// attempt by its key.
         "key" => key: List<At<String>> {
             absent "unchanged";
             example ["client-key-old"];
@@ -498,17 +507,17 @@ table! {
 table! {
     /// `settle = { … }` of a route
     SettleDocument {
-        /// Final: the response is kept and replayed.
+        /// Statuses that are final. The response is stored and replayed.
         "store" => store: List<At<StatusEntry>> {
             default [];
             example [404];
         },
-        /// The request was not executed: the key is freed.
+        /// Statuses which mean that the request was not executed. The key is freed.
         "release" => release: List<At<StatusEntry>> {
             default [];
             example [409];
         },
-        /// The request may have run: the outcome is unknown.
+        /// Statuses which mean that the request may have run. The outcome is unknown.
         "unknown" => unknown: List<At<StatusEntry>> {
             default [];
             example ["5xx"];
@@ -529,7 +538,8 @@ table! {
         /// Whether responses are stored. With `false`, a retry is told that the operation is done,
         /// but does not get the original response.
         "keep" => keep: bool { default true; },
-        /// A plugin that is consulted before the lists, built for the world `settling`.
+        /// A plugin that interprets each response before the lists of statuses apply. It must be
+        /// built for the WIT world `settling`.
         "plugin" => plugin: At<String> {
             see "[What a response means](statuses.md)";
             example "payment-state";

@@ -20,19 +20,21 @@ use crate::responses::problem_form::ProblemForm;
 table! {
     /// `[listener]`
     ListenerDocument {
-        /// Where clients connect. A socket that the service manager hands over (`LISTEN_FDS`) is
-        /// used instead.
+        /// The address to which clients connect. If the service manager passes a socket
+        /// (`LISTEN_FDS`), the gateway uses that socket instead.
         "address" => address: SocketAddr { default "127.0.0.1:8080"; },
-        /// Whether another gateway may listen on the same address, and on the same `admin.address`, to take
-        /// over (`SO_REUSEPORT`). The latest one gets all new connections, unless `take_over` is `false`.
+        /// Whether another gateway may listen on the same address, and on the same `admin.address`,
+        /// to take over (`SO_REUSEPORT`). The gateway that started last gets all new connections,
+        /// unless `take_over` is `false`.
         "reuse_port" => reuse_port: bool {
             default false;
             see "[Replacing a running gateway](../operations/upgrading.md#replacing-a-running-gateway)";
         },
-        /// With `reuse_port`: whether this gateway takes all new connections when it starts. With `false`
-        /// the system divides them among the gateways on the address. The one that started last decides.
+        /// With `reuse_port`: whether this gateway takes all new connections when it starts. With
+        /// `false` the system divides them among the gateways on the address. The setting of the
+        /// gateway that started last applies to all of them.
         "take_over" => take_over: bool { default true; },
-        /// Threads that serve clients.
+        /// The number of threads that serve clients.
         "threads" => threads: usize {
             absent "one for each CPU, within the limit of the control group";
             from 1 to 1_024;
@@ -41,8 +43,8 @@ table! {
         },
         /// Accept HTTP/2 without TLS, by prior knowledge. With TLS the client chooses the version.
         "h2c" => h2c: bool { default false; },
-        /// Load balancers that send a PROXY header (version 1 or 2). They must send the header.
-        /// From any other address, the header is an error.
+        /// The addresses of load balancers that send a PROXY header (version 1 or 2). They must
+        /// send the header. From any other address, the header is an error.
         "proxy_protocol_from" => proxy_protocol_from: List<IpNet> {
             default [];
             example ["10.0.0.0/24"];
@@ -170,7 +172,8 @@ table! {
         },
         /// PEM file with the authorities that sign client certificates.
         "client_ca" => client_ca: String { example "tls/clients.pem"; },
-        /// Whether clients present a certificate. An invalid one is refused in either case.
+        /// Whether clients present a certificate. An invalid certificate is refused even if
+        /// certificates are optional.
         "client_certificate" => client_certificate: ClientCertificate { default "none"; },
     }
 }
@@ -189,14 +192,15 @@ table! {
             default 1024;
             from 0 to 1_000_000;
         },
-        /// How long a request waits while `max_running` operations run.
+        /// How long a request may wait for its turn when `max_running` operations are already
+        /// running.
         "max_wait" => max_wait: Duration {
             default "1s";
             from "0s" to "1m";
         },
         /// Memory for the bodies, responses and streams of all guarded requests together. A quarter
         /// of it is the default of `body_memory`, and the rest is the default of `answer_memory`.
-        /// An upstream's response is read only when it fits.
+        /// The gateway reads a response from the upstream only when there is room for it.
         "memory" => memory: Size {
             absent "with a memory limit or `fit_memory`, what fits, up to 1GiB; otherwise \
                     responses are read without a bound";
@@ -240,9 +244,10 @@ table! {
 table! {
     /// `[admin]`
     AdminDocument {
-        /// Where operators connect. It must not be the listener's address.
+        /// The address of the admin API. It must not be the listener's address.
         "address" => address: SocketAddr { default "127.0.0.1:9900"; },
-        /// The token that operators send. Keep it out of files: `ONCEGATE_ADMIN__TOKEN`.
+        /// The token that requests to the admin API must send. Keep it out of policy files by using
+        /// the environment variable `ONCEGATE_ADMIN__TOKEN`.
         "token" => token: LongSecret { absent "none; this or `token_file` is required unless `address` is a loopback address"; },
         /// A file with the token, instead of `token`, relative to the file that names it. It is read again
         /// when it changes.
@@ -277,21 +282,24 @@ table! {
             default "embedded:./data";
             example "redis://127.0.0.1:6379";
         },
-        /// Keeps gateways that share a store apart. It is part of every identity.
+        /// A name that separates the records of different deployments in one store. It is part of
+        /// the identity under which each record is stored.
         "namespace" => namespace: Namespace { default "oncegate"; },
-        /// How long one command may take.
+        /// The timeout of one command to the store.
         "timeout" => timeout: Duration {
             default "1s";
             from "10ms" to "30s";
         },
-        /// Whether responses above 1 KiB are stored compressed, sealed or not.
+        /// Whether responses above 1 KiB are stored compressed. This applies with and without
+        /// encryption.
         "compress" => compress: bool {
             default false;
             see "[How much space](../operations/resources.md#how-much-space)";
         },
         /// The user to log in as, at Redis or PostgreSQL.
         "username" => username: String { example "oncegate"; },
-        /// The password for Redis or PostgreSQL. Keep it out of files: `ONCEGATE_STORE__PASSWORD`.
+        /// The password for Redis or PostgreSQL. Keep it out of policy files by using the
+        /// environment variable `ONCEGATE_STORE__PASSWORD`.
         "password" => password: Secret<String> {},
         /// A file with the password, instead of `password`, relative to the file that names it. It is read
         /// again when it changes.
@@ -343,8 +351,8 @@ table! {
 table! {
     /// `[drain]`
     DrainDocument {
-        /// How long the gateway accepts connections after SIGTERM. It already reports that it is not
-        /// ready, so that load balancers can notice.
+        /// How long the gateway accepts connections after SIGTERM. During this time it reports that
+        /// it is not ready, so that load balancers can notice.
         "delay" => delay: Duration {
             default "0s";
             from "0s" to "1h";
@@ -373,7 +381,7 @@ table! {
             see "[Sealed records](../operations/sealing.md)";
         },
         /// Whether records that are not encrypted are accepted. With `false` they are treated as
-        /// unknown outcomes, so that nobody can plant a record without a sealing key.
+        /// unknown outcomes, so that someone who has no sealing key cannot forge a record.
         "accept_unsealed" => accept_unsealed: bool { default true; },
         /// Compress responses that are larger than this before they are encrypted. Without
         /// `current` it has no effect: see `store.compress`.
@@ -418,16 +426,16 @@ table! {
             default 20_000;
             from 100 to 1_000_000;
         },
-        /// How many instances of all plugins together may exist at the same time. More calls wait,
-        /// for `wall_time` at most. Each instance reserves about 12 GiB of address space, which is
-        /// not memory.
+        /// How many instances of all plugins together may exist at the same time. Further calls
+        /// wait for up to `wall_time`. Each instance reserves about 12 GiB of virtual address
+        /// space, which does not use physical memory.
         "instances" => instances: usize {
             default 32;
             from 2 to 1_024;
         },
         /// Repeat one in this many calls of a plugin in a fresh instance. If the two decisions
         /// differ, the request fails with reason `non-deterministic`, which is logged and counted.
-        /// 0 is never.
+        /// 0 turns this check off.
         "recheck_one_in" => recheck_one_in: usize { default 1_000; },
     }
 }
@@ -435,13 +443,15 @@ table! {
 table! {
     /// `[plugin_cache]`
     PluginCacheDocument {
-        /// Where compiled plugins are kept between restarts, relative to the file that names it. It needs
-        /// a secret. Only the gateway's user should be able to write there. You may empty it at any
-        /// time; files of replaced components and configurations stay until then.
+        /// Where compiled plugins are kept between restarts, relative to the file that names it.
+        /// You must also set `secret`. Only the gateway's user should be able to write there. You
+        /// may empty the directory at any time. The gateway does not remove the files of old
+        /// components and configurations itself.
         "directory" => directory: String { example "/var/cache/oncegate"; },
         /// The secret that authenticates the files in `directory`. A file that was not written
-        /// under this secret is reported in the log, ignored and replaced. At least 16 bytes. Keep
-        /// it out of files: `ONCEGATE_PLUGIN_CACHE__SECRET`.
+        /// under this secret is reported in the log, ignored and replaced. The secret must have at
+        /// least 16 bytes. Keep it out of policy files by using the environment variable
+        /// `ONCEGATE_PLUGIN_CACHE__SECRET`.
         "secret" => secret: LongSecret { absent "`secrets.fingerprint`"; },
     }
 }
@@ -464,14 +474,14 @@ table! {
             default [];
             example ["registry.internal:5000"];
         },
-        /// Where downloads are kept, so that a restart needs no server; relative to the file that names
-        /// it. Gateways may share it.
+        /// Where downloads are kept, so that a restart does not need to download them again. The
+        /// path is relative to the policy file. Several gateways may share the directory.
         "directory" => directory: String {
             absent "`downloads` in `plugin_cache.directory`, or else in the user's cache";
             example "/var/cache/oncegate/downloads";
         },
-        /// The largest size of `directory`. Beyond it the least recently used files are removed,
-        /// but none that a gateway uses.
+        /// The largest size of `directory`. Above this size, the least recently used files are
+        /// removed. Files that a gateway is using are never removed.
         "cache_size" => cache_size: Size {
             default "256MiB";
             from "0B" to "1024GiB";
@@ -526,9 +536,9 @@ table! {
             default "off";
             see "[Recording requests](plugin-tools.md#recording-requests)";
         },
-        /// What is replaced by placeholders, besides credentials, cookies and keys: headers,
-        /// parameters, form fields and JSON fields by their name, or one place in JSON bodies by
-        /// its pointer.
+        /// Additional values that are replaced by placeholders in a recording. Credentials, cookies
+        /// and keys are always replaced. Give the name of a header, parameter, form field or JSON
+        /// field, or a JSON pointer to one place in the body.
         "confidential" => confidential: List<Confidential> {
             default [];
             example ["X-Customer", "email", "/card/number"];

@@ -12,8 +12,8 @@ use crate::values::host::{Authority, Host};
 table! {
     /// `[upstream.NAME]`
     UpstreamDocument {
-        /// Interchangeable servers: `http://host:port` or `https://host:port`, without path and
-        /// credentials.
+        /// The servers of this upstream, any of which can handle any request. Write each as
+        /// `http://host:port` or `https://host:port`, without a path or credentials.
         "endpoints" => endpoints: List<At<Endpoint>> {
             required "";
             example ["http://10.0.0.5:9001"];
@@ -21,8 +21,8 @@ table! {
         /// Which endpoint gets a request: the next in turn (round robin), or the one with the
         /// fewest running requests.
         "balance" => balance: Balance { default "round-robin"; },
-        /// HTTP/1.1 or HTTP/2. Nothing is negotiated: an upstream that speaks the other one is an error.
-        /// Without TLS, HTTP/2 is spoken by prior knowledge.
+        /// HTTP/1.1 or HTTP/2. The version is not negotiated, so requests fail if the upstream
+        /// supports only the other one. Without TLS, HTTP/2 is used with prior knowledge.
         "protocol" => protocol: Protocol { default "http1"; },
         /// Whether a request that is refused with REFUSED_STREAM is sent again. Otherwise its outcome is
         /// unknown. Do not set it for HAProxy.
@@ -37,8 +37,8 @@ table! {
             default "30s";
             from "10ms" to "1h";
         },
-        /// How long one attempt to connect may take, with the name look-up, TLS and the wait for
-        /// `max_requests`.
+        /// How long one attempt to connect may take, including the DNS lookup, the TLS handshake,
+        /// and any wait that `max_requests` causes.
         "connect_timeout" => connect_timeout: Duration {
             default "2s";
             from "10ms" to "1m";
@@ -49,9 +49,9 @@ table! {
             default "5m";
             from "100ms" to "1d";
         },
-        /// How long an idle keep-alive connection stays open for the next request. `0s` keeps none.
-        /// Set it below the server's own idle timeout. If the server announces a shorter time
-        /// (`Keep-Alive: timeout=…`), the gateway uses that time minus one second.
+        /// How long an idle keep-alive connection stays open for the next request. `0s` turns
+        /// keep-alive off. Set it below the server's own idle timeout. If the server announces a
+        /// shorter time (`Keep-Alive: timeout=…`), the gateway uses that time minus one second.
         "keepalive_timeout" => keepalive_timeout: Duration {
             default "4s";
             from "0s" to "1h";
@@ -69,8 +69,9 @@ table! {
             default true;
             see "[Calls to a provider](headers-and-errors.md#calls-to-a-provider)";
         },
-        /// How often a request is tried as long as nothing of it was sent. Each try goes to another
-        /// endpoint if there is one. Key and fence stay the same.
+        /// How many times the gateway tries to send a request. It tries again only if no part of
+        /// the request was sent. Each try goes to another endpoint if there is one. Key and fence
+        /// stay the same.
         "tries" => tries: usize {
             default 3;
             from 1 to 10;
@@ -93,14 +94,15 @@ table! {
             absent "the machine's certificates";
             example "upstream-ca.pem";
         },
-        /// The name to ask for (SNI) and to find in the certificate. For `https://` only.
+        /// The server name that the gateway sends (SNI) and expects in the certificate. For
+        /// `https://` only.
         "server_name" => server_name: Host {
             absent "the endpoint's host";
             example "payments.internal";
         },
-        /// How many failures in a row take an endpoint out of use. 0 is never. A failure means that
-        /// the connection failed or that no response arrived. A response is not a failure, whatever
-        /// its status.
+        /// How many failures in a row take an endpoint out of use. With 0, endpoints are never
+        /// taken out of use. A failure means that the connection failed or that no response
+        /// arrived. A response is not a failure, whatever its status.
         "eject_after" => eject_after: usize {
             default 5;
             from 0 to 1_000;
@@ -130,7 +132,7 @@ table! {
             default "5s";
             from "100ms" to "1h";
         },
-        /// How long the connection and the response may take together.
+        /// The timeout of one health check, including the time to connect.
         "timeout" => timeout: Duration {
             default "1s";
             from "10ms" to "1m";

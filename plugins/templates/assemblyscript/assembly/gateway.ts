@@ -1,10 +1,10 @@
-// The world `plugin` of `wit/plugin.wit`, for AssemblyScript. What each thing means is written
-// there. No generator knows this language, so the places of values in memory are written
-// out here, by the component model's canonical ABI; they cannot change within 1.x.
+// The world `plugin` of `wit/plugin.wit`, for AssemblyScript. That file documents each item. There
+// is no bindings generator for this language, so this file spells out the memory layout of each
+// value, following the component model's canonical ABI. The layout cannot change within 1.x.
 //
-// Nothing is freed: an instance serves one request, and its memory goes with it.
+// Memory is never freed, because an instance is discarded after one request.
 
-// ---- What a plugin answers ------------------------------------------------------------------
+// ---- What a plugin returns ------------------------------------------------------------------
 
 export class Pair {
   constructor(public name: string, public value: string) {}
@@ -63,14 +63,14 @@ export class Key {
 export class Tracking {
   fingerprint: Part[] = [];
   scope: Part[] = [];
-  /** Zero: as the route says. */
+  /** With zero, the route's retention applies. */
   retentionMs: u64 = 0;
   attributes: Pair[] = [];
 
   constructor(public key: Key) {}
 }
 
-/** What `derive` answers. */
+/** The result of `derive`. */
 export class Decision {
   private constructor(
     private tag: u8,
@@ -89,7 +89,7 @@ export class Decision {
   /** A failure of the plugin; the operator reads the message. */
   static fail(message: string): Decision { return new Decision(255, null, message); }
 
-  /** Writes `result<decision, string>` and says where. */
+  /** Writes `result<decision, string>` and returns its address. */
   write(): usize {
     const at = zeroed(72);
     if (this.tag == 255) {
@@ -125,15 +125,15 @@ export class Decision {
 
 export enum Needs { Nothing = 0, Body = 1, Principal = 2 }
 
-/** What `configure` answers: who the plugin is, or everything that is wrong. */
+/** The result of `configure`: the plugin's manifest, or all configuration errors. */
 export class Manifest {
   attributes: Pair[] = [];
-  /** Each with a JSON pointer to its place, and a message. */
+  /** Each error has a JSON pointer to its location, and a message. */
   problems: Pair[] = [];
 
   constructor(public name: string, public version: string, public needs: Needs) {}
 
-  /** Writes `result<manifest, list<problem>>` and says where. */
+  /** Writes `result<manifest, list<problem>>` and returns its address. */
   write(): usize {
     const at = zeroed(32);
     if (this.problems.length > 0) {
@@ -283,7 +283,7 @@ export namespace log {
   }
 }
 
-/** A failure is a trap, which has no message. The gateway takes the last error in the log for it. */
+/** A failure is a trap, which has no message. The gateway shows the last logged error instead. */
 export function abort(message: string | null, file: string | null, line: u32, _column: u32): void {
   const why = message === null ? "abort" : message;
   const at = file === null ? "" : ", in " + file + ", line " + line.toString();
@@ -293,10 +293,10 @@ export function abort(message: string | null, file: string | null, line: u32, _c
 
 // ---- Memory ---------------------------------------------------------------------------------
 
-/** Where the gateway puts its answers; the largest has 16 bytes. */
+/** The buffer for the results of the gateway's functions. The largest has 16 bytes. */
 const area: usize = heap.alloc(16);
 
-/** The gateway allocates by this what it hands over. */
+/** The gateway calls this to allocate memory for the values that it passes in. */
 export function cabi_realloc(_old: usize, _oldSize: usize, _align: usize, size: usize): usize {
   return heap.alloc(size);
 }
@@ -353,7 +353,7 @@ function writeText(at: usize, text: string): void {
   store<i32>(at, bytes.byteLength, 4);
 }
 
-/** Makes room for a list and writes where it is. */
+/** Allocates a list and writes its address. */
 function writeList(at: usize, length: i32, size: i32): usize {
   const list = zeroed(length * size);
   store<usize>(at, list);

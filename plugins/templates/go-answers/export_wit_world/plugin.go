@@ -1,5 +1,5 @@
-// Package export_wit_world is the plugin: it knows what the payments service answers. The generated code
-// calls these functions by their names.
+// Package export_wit_world is the plugin: it interprets the responses of the payments service. The
+// generated code calls these functions by their names.
 package export_wit_world
 
 import (
@@ -11,7 +11,7 @@ import (
 	. "go.bytecodealliance.org/pkg/wit/types"
 )
 
-// An answer that will not be the last word is kept as long as a client waits for it.
+// A response that is not final is kept only as long as a client waits for it.
 const pendingMs uint64 = 60_000
 
 func Configure(config string) Result[Manifest, []Problem] {
@@ -21,12 +21,12 @@ func Configure(config string) Result[Manifest, []Problem] {
 	return Ok[Manifest, []Problem](Manifest{Name: "order-key", Version: "1.0.0"})
 }
 
-// Derive finds no key: another plugin of the route does.
+// Derive finds no key, because another plugin of the route does that.
 func Derive() Result[Decision, string] {
 	return Ok[Decision, string](MakeDecisionPass())
 }
 
-// Settle says what the answer to a payment means.
+// Settle says what the response to a payment request means.
 func Settle() Result[Option[Settlement], string] {
 	settled := Settlement{Keep: true, RetentionMs: None[uint64]()}
 	switch payment.Of(json("/state")) {
@@ -38,13 +38,13 @@ func Settle() Result[Option[Settlement], string] {
 	case payment.Refused:
 		settled.Meaning = MeaningRelease
 	default:
-		// Left to the route.
+		// The route's settings decide.
 		return Ok[Option[Settlement], string](None[Settlement]())
 	}
 	return Ok[Option[Settlement], string](Some(settled))
 }
 
-// Ask says how the service is asked about a payment whose answer was lost.
+// Ask builds the probe request for a payment whose response was lost.
 func Ask(about Question) Result[Option[ProbeRequest], string] {
 	return Ok[Option[ProbeRequest], string](Some(ProbeRequest{
 		Method:  "GET",
@@ -53,7 +53,8 @@ func Ask(about Question) Result[Option[ProbeRequest], string] {
 	}))
 }
 
-// Judge reads the answer to that. `never-happened` is a promise: the gateway sends the payment again.
+// Judge reads the response to the probe. Return `never-happened` only if it is certain, because the
+// gateway then sends the payment again.
 func Judge(about Question) Result[Finding, string] {
 	finding := FindingUnknown
 	switch payment.Listed(json(""), json("/0/state")) {
@@ -65,7 +66,7 @@ func Judge(about Question) Result[Finding, string] {
 	return Ok[Finding, string](finding)
 }
 
-// json is a value in the answer as canonical text, or nothing.
+// json is a value from the response as canonical JSON, or empty if it is missing.
 func json(pointer string) string {
 	if found := answer.Json(pointer); found.IsOk() && found.Ok().IsSome() {
 		return found.Ok().Some()

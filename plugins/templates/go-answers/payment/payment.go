@@ -1,5 +1,5 @@
-// Package payment knows what the payments service says about a payment. No gateway here, so that
-// `go test` needs none.
+// Package payment knows what the payments service says about a payment. It does not call the
+// gateway, so `go test` runs without one.
 package payment
 
 import "strings"
@@ -11,13 +11,14 @@ const (
 	Unknown State = iota
 	// It was made.
 	Booked
-	// It was taken, and will be made or refused.
+	// It was accepted, and will be made or refused later.
 	Pending
-	// It was not taken, and will not be.
+	// It was not accepted, and never will be.
 	Refused
 )
 
-// Of reads the member `state` of an answer. `json` is JSON text: a string with its quotes, or nothing.
+// Of reads the field `state` of a response. `json` is JSON text: a string with its quotes, or
+// nothing.
 func Of(json string) State {
 	switch json {
 	case `"booked"`:
@@ -30,8 +31,9 @@ func Of(json string) State {
 	return Unknown
 }
 
-// Listed reads the list of the payments with one key. The service lists a payment before it does anything,
-// so an empty list is a promise. `first` is the state of the first payment.
+// Listed reads the list of the payments with one key. The service lists a payment before it does
+// anything, so an empty list proves that no payment was made. `first` is the state of the first
+// payment.
 func Listed(list, first string) State {
 	if list == "[]" {
 		return Refused

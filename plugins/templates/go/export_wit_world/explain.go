@@ -8,8 +8,8 @@ import (
 	log "order-key/gateway/oncegate_plugin_log"
 )
 
-// explain says why the plugin panics. A panic is a trap, which has no message; the gateway takes the last
-// error in the log for it.
+// explain says why the plugin panics. A panic is a trap, which has no message. The gateway shows
+// the last logged error instead.
 func explain() {
 	failed := recover()
 	if failed == nil {

@@ -1,5 +1,5 @@
-// The interface of the gateway as the engine presents it. What each thing means is written in
-// wit/plugin.wit. Where an answer can be an error, an `Error` with that as its message is thrown.
+// The interface of the gateway as the engine presents it. Each item is documented in
+// wit/plugin.wit. A function that fails throws an `Error` whose message is the error.
 
 declare module "oncegate:plugin/request@1.0.0" {
   export function method(): string;
@@ -94,7 +94,7 @@ declare module "oncegate:plugin/types@1.0.0" {
   }
 }
 
-/** What the engine has, and TypeScript's own library does not know yet. */
+/** Features of the engine that TypeScript's own library does not declare yet. */
 interface JSON {
   parse(
     text: string,

@@ -25,8 +25,8 @@ pub(super) struct UserOptions {
     /// if the path contains `userinfo`.
     #[arg(long, value_name = "POINTER", requires = "userinfo")]
     user_id: Option<String>,
-    /// The claim of the token, or the field of that JSON, which says for which organization or tenant
-    /// the user acts: a name, or a JSON pointer such as /org/id. Repeat it for several. With
+    /// The claim of the token, or the field of that JSON, that identifies the user's organization
+    /// or tenant. Give a name, or a JSON pointer such as /org/id. Repeat it for several. With
     /// `--caller jwt`, the claims of Auth0, Keycloak, Firebase and Cognito are always included.
     #[arg(long, value_name = "CLAIM")]
     tenant: Vec<String>,

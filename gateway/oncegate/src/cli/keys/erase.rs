@@ -33,20 +33,20 @@ pub(super) struct Erase {
     /// from standard input.
     #[arg(long)]
     scope: Option<String>,
-    /// The caller to whom this record belongs.
+    /// Erase the responses of the caller to whom this record belongs.
     #[arg(long, value_name = "IDENTITY")]
     like: Option<String>,
-    /// Only the execution to which this record belongs.
+    /// Erase only the response of the execution to which this record belongs.
     #[arg(long, value_name = "IDENTITY")]
     record: Option<String>,
-    /// All stored responses that do not identify their caller, whoever that was. Releases up to
+    /// Erase all stored responses whose caller was not recorded, for all callers. Releases up to
     /// 0.2.0 store such responses.
     #[arg(long)]
     unlabelled: bool,
     /// Only records of this operation.
     #[arg(long)]
     operation: Option<String>,
-    /// Erase. Without this, the command only counts.
+    /// Erase the responses. Without this, the command only counts them.
     #[arg(long, requires = "by")]
     apply: bool,
     /// Who erases the responses, for the audit log.

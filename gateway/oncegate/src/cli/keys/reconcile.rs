@@ -82,9 +82,10 @@ pub(super) struct Reconcile {
     /// that the upstream executed for --operation from --since to --until.
     #[arg(long, requires_all = ["operation", "since", "until"])]
     others_never_happened: bool,
-    /// Free only requests of this kind, such as 'POST /orders/{id}/pay'. The file must contain
-    /// every such request that ran. May be repeated. `all` stands for every kind. The default is
-    /// each kind of which the file contains at least one request.
+    /// Free only the keys of requests with this method and path, such as 'POST /orders/{id}/pay'.
+    /// The file must contain every such request that ran. May be repeated. `all` selects every
+    /// method and path. By default, a method and path is selected if the file contains the key of
+    /// at least one such request.
     #[arg(long, value_name = "KIND", value_parser = parse_kind, requires = "others_never_happened")]
     covers: Vec<String>,
     /// The start of the period that the file covers completely: 2027-01-31T03:00:00Z, or 90m for 90
@@ -101,8 +102,8 @@ pub(super) struct Reconcile {
     #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
     #[arg(requires = "others_never_happened")]
     after: Option<Duration>,
-    /// How many keys the upstream has counted for this export, empty ones included. A file with a
-    /// different number of keys is refused.
+    /// The number of keys that the export should have, including empty ones, as counted by the
+    /// upstream. A file with a different number of keys is refused.
     #[arg(long, value_name = "N")]
     expect_keys: Option<u64>,
     /// Mark records as completed even though the store contains records from an earlier release,

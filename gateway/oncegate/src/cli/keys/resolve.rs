@@ -30,10 +30,10 @@ pub(super) struct Resolve {
     /// How the outcome is known, for the audit log.
     #[arg(long)]
     note: Option<String>,
-    /// Only if the record still has this fence.
+    /// Change the record only if it still has this fence (the number of its reservation).
     #[arg(long)]
     fence: Option<u64>,
-    /// The status of the response, with `completed`.
+    /// The HTTP status of the response to store. Use it with `completed`.
     #[arg(long)]
     status: Option<u16>,
     /// A header line of the response, as `Name: value`; may be repeated.
@@ -56,7 +56,7 @@ pub(super) struct Forget {
     /// Why, for the audit log.
     #[arg(long)]
     note: Option<String>,
-    /// Only if the record still has this fence.
+    /// Change the record only if it still has this fence (the number of its reservation).
     #[arg(long)]
     fence: Option<u64>,
 }

@@ -69,7 +69,7 @@ object Log {
 private fun <T> call(read: (Int) -> T, function: (Int) -> Unit): T =
     withMemory { read(allocate(16).also(function)) }
 
-/** The same for a function whose first argument is a text. */
+/** The same for a function whose first argument is a string. */
 private fun <T> call(read: (Int) -> T, argument: String, function: (Int, Int, Int) -> Unit): T {
     val bytes = argument.encodeToByteArray()
     return call(read) { function(copy(bytes), bytes.size, it) }

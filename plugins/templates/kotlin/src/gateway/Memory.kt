@@ -6,7 +6,7 @@ package gateway
 
 import kotlin.wasm.unsafe.*
 
-/** The gateway calls this to get room for a text or a list. */
+/** The gateway calls this to allocate a string or a list. */
 @WasmExport("cabi_realloc")
 fun reallocate(at: Int, size: Int, @Suppress("UNUSED_PARAMETER") alignment: Int, newSize: Int): Int =
     componentModelRealloc(at, size, newSize)
@@ -53,7 +53,7 @@ internal fun putBytes(at: Int, bytes: ByteArray) {
     putInt(at + 4, bytes.size)
 }
 
-// A lone surrogate is an error: replacing it could give two texts one key.
+// A lone surrogate is an error: replacing it could give two different strings the same key.
 internal fun putText(at: Int, text: String) =
     putBytes(at, text.encodeToByteArray(throwOnInvalidSequence = true))
 
