@@ -22,17 +22,18 @@ use crate::trial::RealTime;
 const EXAMPLES: &str = "\
 Examples:
   oncegate-conformance example
-      A payments service to try this on. It prints the next command.
+      Starts a payments service to try the tests on. It prints the next command.
   oncegate-conformance --target https://staging.example.com/v1/payments \\
       --header 'Authorization: Bearer TOKEN' --count '/v1/payments?reference={unique}' \\
       --body '{\"reference\": \"{unique}\", \"amount\": {variant}}'
-      A first look. Without --count, it finds failures and gives no level.
+      Runs the tests without a description file. Without --count, it reports failures but
+      does not award a level.
   oncegate-conformance --description payments.toml --dry-run
       Lists every request, and sends none.
   oncegate-conformance --description payments.toml --level retry --report target/conformance
       For CI: the exit code is 1 if the server does not reach this level.
   oncegate-conformance receipts --description payments.toml
-      Before a route gets `receipts = true`: does the API keep its receipts?";
+      Tests whether the API keeps receipts. Run it before you set `receipts = true` on a route.";
 
 /// Tests an HTTP API from outside, and reports whether a retry with an Idempotency-Key is safe
 /// there.

@@ -30,15 +30,15 @@ const PARKED_MAX: i64 = 100;
 const EXAMPLES: &str = "\
 Examples:
   oncegate-events check --config events.toml
-      Every error with its file and field, and whether tables, topics and routes fit.
+      Prints every error with its file and field, and checks the tables, topics and routes.
   oncegate-events run --config events.toml
-      Secrets come from the environment: ONCEGATE_, then section and field, joined by __.
+      Secrets come from environment variables of the form ONCEGATE_SECTION__FIELD.
   oncegate-events table
-      The tables, to paste into psql.
+      Prints the SQL that creates the tables. You can paste it into psql.
   oncegate-events parked --config events.toml orders --return-all
-      Rows that will be sent again.
+      Queues all parked rows of the relay `orders` for another attempt.
   oncegate-events dead-letters --config events.toml billing --return-all
-      Delivers a consumer's dead letters, each with the key that it had.";
+      Delivers a consumer's dead letters, each with its original key.";
 
 /// Delivers events from an outbox table and from Kafka, so that each event takes effect exactly
 /// once.

@@ -52,23 +52,24 @@ Examples:
       Builds it with the commands of its README.md, and runs it on requests.jsonl, each time you
       save a file. Shows which keys, fingerprints and refusals have changed. Ctrl-C ends it.
   oncegate plugin inspect my.wasm
-      Size, digest, what it imports and exports. Nothing is run.
+      Shows the component's size, digest, imports and exports, without running it.
   oncegate plugin check my.wasm --config '{\"header\":\"X-Order\"}'
-      Everything that loading it would check: imports, interface, configuration, limits, and that
-      two fresh instances agree. Exit code 2 comes with the broken rule and how to fix it. It also changes
+      Checks the imports, interface, configuration and limits, and that two fresh instances agree.
+      If a check fails, it explains how to fix the problem and exits with code 2. It also changes
       sample requests, one thing at a time, and prints the changes that make no difference to the plugin.
       Add requests.jsonl to try that with your own requests.
   oncegate plugin run my.wasm requests.jsonl
-      What it decides about each request, and what the key is made from. A line is one request:
+      Shows the decision for each request, and what the key is made from. Each line is one request:
       {\"method\":\"POST\",\"url\":\"/v1/orders?x=1\",\"headers\":[[\"X-Order\",\"17\"]],\"body\":\"{}\"}
       With \"answer\":{\"status\":402} it also shows what `settle`, `interpret` and `adapt` make of that
       response, and with \"refusal\":{\"status\":409,\"code\":\"in-progress\"} what `refuse` writes.
       With --policy policy.toml it shows the retention that the request's route applies.
   oncegate plugin compare order-key.wasm order-key-2.wasm requests.jsonl
-      Whether a new version makes the same keys, and what else differs. If all records are found,
-      it prints the lines with which a policy replaces the old version. Exit code 1 if not.
+      Shows whether a new version makes the same keys, and what else differs. If the new version
+      finds all records of the old one, it prints the policy lines that replace the old version.
+      Otherwise the exit code is 1.
   oncegate plugin bench builtin:fingerprint --config '{\"parts\":[\"body-json\"]}'
-      How long loading and a call on a fresh instance take here. Machines are noisy: compare two
+      Measures loading, and a call on a fresh instance. Timings vary, so compare two
       plugins only if you measured them one right after the other.
   oncegate plugin push order-key.wasm oci://ghcr.io/acme/order-key:1.0.0
       Checks it, publishes it in a registry, and prints the line for the policy.

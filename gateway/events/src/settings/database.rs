@@ -17,7 +17,8 @@ table! {
             see "[Connections](../guide/events-postgres.md#connections)";
             example "postgres://events@127.0.0.1:5432/shop";
         },
-        /// The password. Keep it out of files: `ONCEGATE_DATABASE__PASSWORD`.
+        /// The password. Keep it out of this file by using the environment variable
+        /// `ONCEGATE_DATABASE__PASSWORD`.
         "password" => password: Secret<String> {},
         /// A file that holds the password. It is read for each new connection.
         "password_file" => password_file: String { example "/run/secrets/database"; },

@@ -19,14 +19,16 @@ table! {
         "url" => url: GatewayUrl { example "http://127.0.0.1:8080"; },
         /// The header that identifies the caller, as the route's `scope` or `auth` expects it.
         "credential_header" => credential_header: HeaderText { default "Authorization"; },
-        /// Its value. Keep it out of this file: `ONCEGATE_GATEWAY__CREDENTIAL`.
+        /// The value of the header that identifies the caller. Keep it out of this file by using
+        /// the environment variable `ONCEGATE_GATEWAY__CREDENTIAL`.
         "credential" => credential: Secret<String> { absent "the header is not sent"; },
-        /// A file with that value. It is read at startup.
+        /// A file that contains the credential. It is read at startup.
         "credential_file" => credential_file: String { example "/run/secrets/gateway"; },
-        /// The credential for events that were written before `previous_until`. If the credential is the
-        /// route's scope, this keeps their keys when it changes.
+        /// The credential for events that were written before `previous_until`. If the credential
+        /// is the route's scope, this lets retries of those events find their records after the
+        /// credential has changed.
         "previous_credential" => previous_credential: Secret<String> {},
-        /// A file with that value.
+        /// A file that contains the previous credential.
         "previous_credential_file" => previous_credential_file: String { example "/run/secrets/gateway-old"; },
         /// Events from this time on get `credential`. Choose a time at which all processes have these settings.
         "previous_until" => previous_until: UtcTime { example "2027-01-31T00:00:00Z"; },
@@ -37,7 +39,8 @@ table! {
         },
         /// The gateway's policy file, or the directory of them, relative to the working directory.
         /// With it, `check` verifies that the routes are guarded and remember keys for long enough.
-        /// `run` learns from it how long an event that may have run can be retried.
+        /// `run` uses it to determine how long it is safe to retry an event whose outcome is
+        /// unknown.
         "policy" => policy: String { absent "routes are not checked"; example "policies"; },
     }
 }

@@ -21,7 +21,8 @@ use super::secret_file::secret;
 table! {
     /// `[kafka]`
     KafkaDocument {
-        /// Some brokers of the cluster, as host and port. The client finds the others.
+        /// The bootstrap brokers, as host and port. The client discovers the other brokers from
+        /// them.
         "brokers" => brokers: List<String> { absent "none"; example ["127.0.0.1:9092"]; },
         /// Whether the connection is encrypted. The broker's certificate and name are checked.
         "tls" => tls: bool { default false; },
@@ -32,7 +33,7 @@ table! {
         },
         /// PEM file with the client's certificate and its chain, for mutual TLS.
         "cert_file" => cert_file: String { example "kafka-client.pem"; },
-        /// PEM file with its private key.
+        /// PEM file with the private key of the client's certificate.
         "key_file" => key_file: String { example "kafka-client.key"; },
         /// The password of that key, if it is encrypted: `ONCEGATE_KAFKA__KEY_PASSWORD`.
         "key_password" => key_password: Secret<String> {},
@@ -40,7 +41,8 @@ table! {
         "key_password_file" => key_password_file: String { example "/run/secrets/kafka-key"; },
         /// The user to log in as. For `OAUTHBEARER`, the client id.
         "username" => username: String { example "events"; },
-        /// The password, or the client secret. Keep it out of this file: `ONCEGATE_KAFKA__PASSWORD`.
+        /// The password, or the client secret. Keep it out of this file by using the environment
+        /// variable `ONCEGATE_KAFKA__PASSWORD`.
         "password" => password: Secret<String> {},
         /// A file with that password. It is read at startup.
         "password_file" => password_file: String { example "/run/secrets/kafka"; },
@@ -49,24 +51,26 @@ table! {
         /// For `OAUTHBEARER`: the token endpoint, which is called with the `client_credentials`
         /// grant.
         "token_url" => token_url: TokenUrl { example "https://id.example.com/oauth2/token"; },
-        /// The parameter `scope` of that request.
+        /// The `scope` parameter of the token request.
         "token_scope" => token_scope: String { example "kafka"; },
-        /// The parameter `audience` of that request.
+        /// The `audience` parameter of the token request.
         "token_audience" => token_audience: String { example "kafka"; },
         /// PEM file with certificates to trust for the token endpoint.
         "token_ca_file" => token_ca_file: String {
             absent "the machine's certificates";
             example "identity-ca.pem";
         },
-        /// How long the broker waits for a process that is gone before others get its partitions.
+        /// How long the broker waits for an unresponsive process before it assigns that process's
+        /// partitions to others.
         "session_timeout" => session_timeout: Duration {
             default "45s";
             from "1s" to "30m";
         },
-        /// How a key chooses its partition: `murmur2` like Java's producers, `crc32` like librdkafka's,
-        /// `fnv1a` like Sarama's. A change moves keys to other partitions.
+        /// The hash that assigns a key to a partition. Java's producers use `murmur2`, librdkafka
+        /// uses `crc32`, and Sarama uses `fnv1a`. Changing it moves keys to other partitions.
         "partitioner" => partitioner: Partitioner { absent "`murmur2` in edition 2; `crc32` in edition 1"; example "murmur2"; },
-        /// How records are compressed when they are written. All of these can be read.
+        /// How records are compressed when they are written. Records in any of these formats can be
+        /// read, whatever this setting is.
         "compression" => compression: Compression { default "none"; },
         /// Additional properties of librdkafka.
         "properties" => properties: Properties {

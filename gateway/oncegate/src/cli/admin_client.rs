@@ -42,8 +42,8 @@ pub(super) struct AdminClient {
     /// errors.
     #[arg(long, value_name = "PATH")]
     config: Option<PathBuf>,
-    /// The address of the admin API, as host:port or http://host:port. Without it and without
-    /// --config: ONCEGATE_ADMIN__ADDRESS, or 127.0.0.1:9900.
+    /// The address of the admin API, as host:port or http://host:port. If neither this option nor
+    /// --config is given, the default is ONCEGATE_ADMIN__ADDRESS, or 127.0.0.1:9900.
     #[arg(long, value_name = "ADDRESS")]
     admin: Option<String>,
     /// A file with the admin token. The default is ONCEGATE_ADMIN__TOKEN or

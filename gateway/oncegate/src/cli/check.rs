@@ -25,8 +25,8 @@ Examples:
       Print the route table, or every error with its file and field (exit code 2).
   oncegate check --config new/ --against old/
   oncegate check --config new/ --against http://127.0.0.1:9900/status
-      Show how the new policies change the way requests find their records. What a reload
-      would refuse is an error here too.
+      Show how the new policies change the way requests find their records. A change that a
+      hot reload would refuse is an error here too.
   oncegate check --config new/ --against store
       Compare with the policy history in the store, as every startup does. Use it before a rollout.
   oncegate check --config policies/ --openapi openapi.yaml

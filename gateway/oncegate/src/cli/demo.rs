@@ -24,11 +24,11 @@ Examples:
   oncegate demo
       Listens on 127.0.0.1:8080 and prints five curl commands: a charge, its replay, a reused
       key that is refused, a stream that is cut and joined, and an order that gets its response
-      although the service cuts the connection. Ctrl-C drains.
+      although the service cuts the connection. Ctrl-C stops it gracefully.
   oncegate demo --listen 127.0.0.1:0 --dir /tmp/demo
-      Another address, another directory for its policy file and data.
+      Uses another address, and another directory for its policy file and data.
   oncegate demo --payments-only 0.0.0.0:9001
-      Only the payments service, for a gateway of its own: deploy/compose.yaml does this.";
+      Starts only the payments service, for use with a separate gateway, as in deploy/compose.yaml.";
 
 /// The demo's policy. Users copy the same file.
 const POLICY: &str = include_str!("../../../../policies/demo.toml");

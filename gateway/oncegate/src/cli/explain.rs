@@ -28,9 +28,10 @@ pub(super) const EXAMPLES: &str = "\
 Examples:
   oncegate explain --config policies/ -X POST /v1/payments \\
       -H 'Host: api.example.com' -H 'X-Api-Key: k1' -H 'Idempotency-Key: \"abc\"' -d '{\"amount\":5}'
-      Which route, what each plugin returned, the identity and what the fingerprint is made of.
+      Shows the matching route, what each plugin returned, the record's identity, and the parts
+      of the fingerprint.
   oncegate explain --config policies/ --request first.http --against second.http
-      Are these two the same request to the gateway? If not, which part differs?
+      Shows whether the gateway treats the two as the same request, and if not, which part differs.
       The files hold plain HTTP/1.1 messages: request line, header lines, empty line, body.";
 
 #[derive(Args)]

@@ -42,13 +42,13 @@ Examples:
   oncegate init
       Answer three questions, and get oncegate.toml.
   oncegate init --upstream http://127.0.0.1:3000 --api json --caller jwt --issuer https://id.example.com/ --audience shop
-      An API with signed-in users. A retry with a refreshed token runs once.
+      Guard an API with signed-in users. A retry is recognized even if its token was refreshed.
   oncegate init --upstream http://127.0.0.1:8000 --api forms --caller cookie:csrftoken
       Guard the forms of a Django site against double clicks.
   oncegate init --upstream http://127.0.0.1:3000 --api forms,json:/api --caller authorization,cookie:session
-      Forms for browsers, and Idempotency-Key for the API below /api.
+      Guard the forms that browsers send, and use Idempotency-Key for the API below /api.
   oncegate init --upstream http://127.0.0.1:9001 --openapi openapi.yaml --caller header:X-Api-Key
-      One route in shadow mode for each write operation of the document.";
+      Write one route in shadow mode for each write operation of the document.";
 
 /// The end of `--help`.
 pub(super) fn recipes_and_examples() -> String {

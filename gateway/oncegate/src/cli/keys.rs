@@ -22,27 +22,31 @@ use super::failure::Failure;
 pub(super) const EXAMPLES: &str = "\
 Examples:
   oncegate keys unknown --config policies/
-      How many outcomes are unknown, by operation and reason. Address and token of the admin API
+      Counts the unknown outcomes by operation and reason. The address and token of the admin API
       come from the policy files and ONCEGATE_ADMIN__TOKEN, or from --admin and --token-file.
   oncegate keys list --config policies/ --operation create-payment --since 2h --all
-      Their records, the oldest first.
+      Lists the records with an unknown outcome, the oldest first.
   oncegate keys reconcile --config policies/ executed.csv
-      What the upstream's list of executed keys would resolve. --apply --by ana does it.
+      Shows which records the upstream's list of executed keys would resolve. Add --apply --by ana
+      to resolve them.
   oncegate keys get --config policies/ --operation create-payment --scope k1 --key 8e03978e-40d5
-      The identity and the record of a key that a customer reports. `--key -` reads it from
+      Shows the identity and record of a key that a customer reports. `--key -` reads the key from
       standard input. For a key that a plugin derives, `oncegate explain` prints the identity.
   oncegate keys resolve --config policies/ IDENTITY never-happened --by ana --note 'not in the ledger'
-      The request never ran: the key is free, and the next retry runs.
+      States that the request never ran. The key is freed, and the next retry runs.
   oncegate keys resolve --config policies/ IDENTITY completed --status 201 \\
       --header 'Content-Type: application/json' --body @answer.json --by ana
-      The request ran, and this is its response. Without --status, the response stays unknown.
+      States that the request ran, and stores its response. Without --status, no response is stored.
   oncegate keys erase --config policies/ --scope k1
-      How many stored responses one caller has. --apply --by ana erases them.
+      Counts the stored responses of one caller. Add --apply --by ana to erase them.
   oncegate keys tail --config policies/
-      How requests end, one line each, until Ctrl-C.
+      Prints one line with the outcome of each request, until you press Ctrl-C.
 
-Exit codes: 0 done; 1 not reached, or the store failed; 2 invalid; 3 no such record, or it has
-changed in the meantime.";
+Exit codes:
+  0  The command succeeded.
+  1  The gateway could not be reached, or the store failed.
+  2  The input is invalid.
+  3  The record does not exist, or has changed in the meantime.";
 
 #[derive(Args)]
 pub(super) struct Keys {

@@ -28,7 +28,7 @@ Examples:
       Compare oncegate.toml with the running gateway, or else with its store. Write an overlap
       into each route whose keys have changed, and remove the overlaps that have ended.
   oncegate overlap --config policies/ --against old/
-      The same without a gateway, as in a pipeline. old/ has the policy that is deployed.";
+      Do the same without a running gateway, as in CI. old/ has the policy that is deployed.";
 
 #[derive(Args)]
 pub(super) struct Overlap {
@@ -117,7 +117,7 @@ async fn of_gateway(admin: &AdminClient) -> Result<(String, EarlierPolicies), Fa
     match admin.get::<KeyHistory>("/key-history").await {
         Ok(history) => Ok(("the running gateway".to_owned(), history.into())),
         Err(Failure::UnexpectedState(_)) => Err(Failure::UnexpectedState(
-            "the gateway is older than 0.6.0, and cannot show its key rules. Name a copy of its policy with \
+            "the gateway is older than 0.6.0, and cannot show its key rules. Pass a copy of its policy with \
              --against PATH, or use --against store"
                 .to_owned(),
         )),

@@ -24,7 +24,7 @@ Examples:
       Record the next 1000 requests to guarded routes, without their bodies. The policy must allow
       it: `recording.allow`. Credentials, cookies and keys are replaced by placeholders.
   oncegate record --config policies/ requests.jsonl --bodies --operation create-order --time 1h
-      With bodies, of one operation, for an hour at most. Ctrl-C ends it earlier.
+      Record one operation's requests with their bodies, for up to an hour. Ctrl-C stops earlier.
   oncegate plugin compare order-key.wasm order-key-2.wasm requests.jsonl
       Use the recording to compare two versions of a plugin.";
 

@@ -26,13 +26,13 @@ Examples:
   oncegate serve --config policies/
       Serve every policy file of a directory; changes are picked up while traffic flows.
   oncegate serve --upstream http://127.0.0.1:9001 --edition 2
-      No file at all: guard every write that carries an Idempotency-Key header. Keys belong
+      Without a policy file, guard every write that carries an Idempotency-Key header. Keys belong
       to the Authorization header's value; --scope names another header, or `shared`.
   oncegate serve --config policies/ --replace 4711
       Take over from the gateway that `oncegate status` shows as this process, without refusing a
       connection. Needs listener.reuse_port.
   ONCEGATE_STORE__PASSWORD=… oncegate serve --config gateway.toml
-      Secrets come from the environment: ONCEGATE_, then section and field, joined by __.";
+      Secrets come from environment variables of the form ONCEGATE_SECTION__FIELD.";
 
 #[derive(Args)]
 pub(super) struct Serve {

@@ -11,8 +11,8 @@ use super::failure::Failure;
 pub(super) const EXAMPLES: &str = "\
 Examples:
   oncegate shadow report --config policies/
-      What the routes with `mode = \"shadow\"` would have done in the last seven days, and whether
-      they may be enforced. Exit code 3 when one may not.";
+      Shows what the routes with `mode = \"shadow\"` would have done in the last seven days, and
+      whether it is safe to enforce them. The exit code is 3 if that is not safe for one of them.";
 
 #[derive(Args)]
 pub(super) struct Shadow {

@@ -295,14 +295,16 @@ impl Read for Secrets {
             field(
                 "fingerprint",
                 LongSecret::form(),
-                "The HMAC key of fingerprints and derived keys. Keep it out of files: `ONCEGATE_SECRETS__FINGERPRINT`.",
+                "The HMAC key of fingerprints and derived keys. Keep it out of policy files by \
+                 using the environment variable `ONCEGATE_SECRETS__FINGERPRINT`.",
                 None,
             ),
             field(
                 "fingerprint_former",
                 FormerFingerprintSecret::form(),
-                "The earlier value of `fingerprint`, `\"none\"` if there was none. As long as it \
-                 is set, records that were made with it are found and match.",
+                "The earlier value of `fingerprint`, or `\"none\"` if there was none. As long as \
+                 it is set, retries still find and match the records that were made with the \
+                 earlier value.",
                 Some("[Replacing the secret](../operations/changing.md#replacing-the-secret)"),
             ),
             field(

@@ -174,8 +174,9 @@ fn part(name: &str) -> Result<ProblemPart, String> {
 table! {
     /// `{ template = … }` as the form of problems
     ProblemTemplateDocument {
-        /// The body: JSON or XML with the placeholders `{type}`, `{title}`, `{detail}`, `{status}`, `{code}`
-        /// and `{retry}`. They become escaped text; in JSON outside of quotes, JSON values.
+        /// The body: JSON or XML with the placeholders `{type}`, `{title}`, `{detail}`, `{status}`,
+        /// `{code}` and `{retry}`. Each placeholder is replaced by escaped text. In a JSON
+        /// template, a placeholder outside of quotes is replaced by a JSON value.
         "template" => template: String {
             required "";
             example "{\"errors\": [{\"message\": \"{title}. {detail}\", \"code\": {code}}]}";

@@ -62,29 +62,29 @@ choices! {
 table! {
     /// `stream = { … }` of a route
     StreamDocument {
-        /// Which successful responses are streamed to the client: those of a streaming format, all,
-        /// or none.
+        /// Which successful responses are streamed to the client. You can stream only those whose
+        /// media type is a streaming format, all of them, or none.
         "answers" => answers: StreamedAnswers { default "by-type"; },
         /// What happens to the operation when the last reader of its stream has left. A cancelled
         /// operation has an unknown outcome.
         "on_disconnect" => on_disconnect: OnDisconnect { default "continue"; },
-        /// How long a stream continues without a reader. Then it is cancelled.
+        /// How long a stream may continue while no client reads it. After that, it is cancelled.
         "continue_for" => continue_for: Duration {
             default "10m";
             from "10ms" to "24h";
         },
-        /// How much a stream may send without a reader. Then it is cancelled.
+        /// How much a stream may send while no client reads it. After that, it is cancelled.
         "continue_size" => continue_size: Size {
             default "64MiB";
             from "1B" to "1GiB";
         },
-        /// How long the upstream may send nothing. Then the stream is cancelled.
+        /// How long the upstream may be silent before the stream is cancelled.
         "idle_timeout" => idle_timeout: Duration {
             default "24h";
             from "100ms" to "7d";
         },
-        /// How to treat a client-streaming gRPC or Connect call that has a key: as one request if
-        /// it ends within the limits for a body, or always refuse it.
+        /// How to treat a client-streaming gRPC or Connect call that has a key. It is either always
+        /// refused, or treated as one request if it ends within the limits for a body.
         "client_streams" => client_streams: ClientStreams {
             default "buffer";
             see "[gRPC](../guide/grpc.md#client-streams)";

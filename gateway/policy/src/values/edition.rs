@@ -43,7 +43,8 @@ const DEFAULTS: &[Row] = &[
         field: "settle.require_evidence",
         value: "true",
         applies: is_guarded,
-        effect: "a 503 or 408 frees the key only with evidence such as `Retry-After`, because timeouts give these statuses while the work goes on",
+        effect: "a 503 or 408 frees the key only with evidence such as `Retry-After`, because a \
+             timeout can produce these statuses while the work is still running",
     },
     Row {
         since: Edition::Second,
@@ -51,7 +52,8 @@ const DEFAULTS: &[Row] = &[
         field: "settle.release_refusals",
         value: "true",
         applies: is_guarded,
-        effect: "407, 411, 426, 428, 431 and 511 free the key, so the request can come again with other headers",
+        effect: "407, 411, 426, 428, 431 and 511 free the key, so the client can send the request \
+             again with corrected headers",
     },
     Row {
         since: Edition::Second,
@@ -76,7 +78,8 @@ const DEFAULTS: &[Row] = &[
         field: "stream.client_streams",
         value: r#""refuse""#,
         applies: is_guarded,
-        effect: "a gRPC call with a key in which the client streams is refused at once, and not buffered",
+        effect: "a client-streaming gRPC call that has a key is refused immediately, instead of \
+             being buffered",
     },
     Row {
         since: Edition::Second,
@@ -84,7 +87,8 @@ const DEFAULTS: &[Row] = &[
         field: "stream.idle_timeout",
         value: r#""15m""#,
         applies: is_guarded,
-        effect: "a stream whose upstream is silent for 15 minutes is cancelled, and does not hold its key for a day",
+        effect: "a stream whose upstream is silent for 15 minutes is cancelled, instead of keeping \
+             its key reserved for a day",
     },
     Row {
         since: Edition::Second,
@@ -92,8 +96,8 @@ const DEFAULTS: &[Row] = &[
         field: "fit_memory",
         value: "true",
         applies: |_| true,
-        effect: "bodies, responses and streams share one budget, `overload.memory`, which fits the \
-                 container's limit",
+        effect: "bodies, responses and streams share one budget, `overload.memory`, whose default \
+             follows the container's memory limit",
     },
     Row {
         since: Edition::Second,
@@ -101,7 +105,8 @@ const DEFAULTS: &[Row] = &[
         field: "compress",
         value: "true",
         applies: |_| true,
-        effect: "a large JSON response takes about a third of its size in the store",
+        effect: "a large JSON response is compressed, and takes about a third of its size in the \
+             store",
     },
     Row {
         since: Edition::Second,

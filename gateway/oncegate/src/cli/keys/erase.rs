@@ -21,8 +21,11 @@ Examples:
   oncegate keys erase --config policies/ --like IDENTITY --apply --by ana --note DSR-17
       Erases all responses of the caller who owns this record. Retries get 409 answer-not-kept.
 
-Exit codes: 0 done; 1 not reached, or the store failed; 2 invalid; 3 no such record, or responses of
-the caller may remain: the output says where.";
+Exit codes:
+  0  The command succeeded.
+  1  The gateway could not be reached, or the store failed.
+  2  The input is invalid.
+  3  The record does not exist, or some of the caller's responses may remain. The output says where.";
 
 #[derive(Args)]
 #[command(group(ArgGroup::new("whose").required(true).args(["scope", "like", "record", "unlabelled"])))]

@@ -52,13 +52,17 @@ Examples:
       that time never happened: their keys are freed, and their retries run.
 
 Unexplained rows:
-  No key is freed while a row of the file belongs to no record, or repeats another. Such a row may
-  stand for an executed key: 04815162 was saved as 4815162, or two pages overlap. So compare the
-  rows with the upstream's data. A row can be right if its record has expired, or its request did
-  not come through the gateway. If all are right, give their number with --accept-unexplained.
+  No key is freed while a row of the file belongs to no record, or repeats another. Such a row can
+  mean that an executed key is missing: for example, 04815162 was saved as 4815162, or two pages of
+  the export overlap. Compare these rows with the upstream's data. A row can be correct if its
+  record has expired, or its request did not come through the gateway. If all of them are correct,
+  give their number with --accept-unexplained.
 
-Exit codes: 0 done, also if records are left; 1 not reached, or the store failed; 2 invalid, and
-nothing was changed; 3 a record changed meanwhile.";
+Exit codes:
+  0  The command finished, even if some records stay unresolved.
+  1  The gateway could not be reached, or the store failed.
+  2  The input is invalid, and nothing was changed.
+  3  A record changed while the command was running.";
 
 #[derive(Args)]
 pub(super) struct Reconcile {

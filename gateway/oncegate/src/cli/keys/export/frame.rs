@@ -70,7 +70,7 @@ impl Frame {
 
     /// Why the table may go on, although nothing says so.
     pub(super) fn open_end(&self) -> Option<String> {
-        let sign = "its table does not end with a rule or a line such as `(3 rows)`";
+        let sign = "its table does not end with a border or a line such as `(3 rows)`";
         self.is_open.then(|| sign.to_owned())
     }
 }

@@ -108,7 +108,8 @@ impl Walker<'_, '_> {
         if self.depth == 0 {
             if self.arrays > 1 {
                 return Err(E::custom(
-                    "has rows as arrays, whose columns have no names: export objects",
+                    "has rows that are arrays, so its columns have no names. Export each row as \
+                     an object",
                 ));
             }
             self.columns.rows += 1;

@@ -71,7 +71,9 @@ pub(super) fn read(text: Text<'_>, columns: &mut Columns<'_>) -> Result<(), Stri
             continue;
         }
         if breaks > 0 && hides_line_with_key(&row, layout.delimiter, columns) {
-            columns.unreadable.add(place, "a quote is not closed, and hides the next lines");
+            columns
+                .unreadable
+                .add(place, "a quote is not closed, so the following lines cannot be read");
         }
         columns.rows += 1;
         frame.add_row();

@@ -188,8 +188,8 @@ fn a_file_that_is_cut_short_is_noticed() {
 #[test]
 fn a_table_or_a_page_must_show_its_end() {
     for (text, sign) in [
-        (" id | key \n----+-----\n  1 | k-1\n", "does not end with a rule"),
-        ("+-----+\n| key |\n+-----+\n| k-1 |\n", "does not end with a rule"),
+        (" id | key \n----+-----\n  1 | k-1\n", "does not end with a border"),
+        ("+-----+\n| key |\n+-----+\n| k-1 |\n", "does not end with a border"),
         (r#"{"Items":[{"key":"k-1"}],"LastEvaluated":{"id":"a"}}"#, "`LastEvaluated.id` beside"),
         (r#"{"records":[{"key":"k-1"}],"done":false}"#, "`done` beside"),
     ] {
@@ -246,7 +246,7 @@ fn a_file_that_is_no_export_is_refused() {
         (b"\x1f\x8b\x08", "is compressed"),
         (b"\x7fELF\x02\x01\0\0", "must be text"),
         (b"{\"key\":\"k-1\"}\n{\"key\":\"k-", "is not valid JSON"),
-        (b"[\"k-1\",7]\n[\"k-2\",8]", "has rows as arrays"),
+        (b"[\"k-1\",7]\n[\"k-2\",8]", "has rows that are arrays"),
         (b"# May\n{\"key\":\"k-1\"}\n", "line 2 is JSON"),
     ] {
         let error = read_for(&LOOKED_FOR, bytes, None).expect_err(rule);

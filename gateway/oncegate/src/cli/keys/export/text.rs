@@ -67,7 +67,7 @@ impl<'a> Text<'a> {
         }
         let is_whole = (head.len() as u64) < HEAD_BYTES;
         if is_whole && head.trim_ascii().is_empty() {
-            return Err("is empty. An export that failed looks like this".to_owned());
+            return Err("is empty. Check whether the export failed".to_owned());
         }
         Ok(Self { head, is_whole, ends_line: Rc::clone(&rest.ends_line), visit: None, rest })
     }
@@ -107,7 +107,8 @@ impl Read for Normalised<'_> {
             if self.value_bytes.get() > VALUE_BYTES_MAX {
                 let size = VALUE_BYTES_MAX >> 20;
                 return Err(io::Error::other(format!(
-                    "has a row or a value of more than {size} MiB. Is a quote not closed?"
+                    "has a row or a value of more than {size} MiB. Check for a missing closing \
+                     quote."
                 )));
             }
             if !self.follows_return && !buffer[..read].contains(&b'\r') {

@@ -39,8 +39,9 @@ impl Checks {
         let rows = export.keys + export.without_key;
         match self.expect_keys.filter(|expected| *expected != rows) {
             Some(expected) => Err(format!(
-                "has {rows} keys, and --expect-keys says {expected}. Nothing was changed. Export and count \
-                 again. A title that is not recognised counts as a key, unless --column names it"
+                "has {rows} keys, and --expect-keys says {expected}. Nothing was changed. Export \
+                 the keys and count them again. A header row that is not recognised counts as a \
+                 key, unless you give its title with --column"
             )),
             None => Ok(()),
         }
@@ -67,8 +68,8 @@ impl Checks {
     fn uncounted(&self, export: &Export) -> Option<String> {
         let sign = export.open_end.as_ref().filter(|_| self.expect_keys.is_none())?;
         Some(format!(
-            "it may be cut short: {sign}. Let the upstream count its rows, and give that number with \
-             --expect-keys. Do not count the rows of the file."
+            "it may be cut short: {sign}. Count the rows in the upstream's own data, and give \
+             that number with --expect-keys. Do not count the rows of the file."
         ))
     }
 
@@ -79,10 +80,11 @@ impl Checks {
         }
         let accepted = self.accept_unexplained.map(|count| format!(", and you accepted {count}"));
         Some(format!(
-            "unexplained rows: {rows}{}. Each may stand for an unknown key that was executed.\n\
-             Compare them with the upstream's data. A spreadsheet drops leading zeros and rounds \
-             long numbers: export again, and do not save the file in another application. If the \
-             rows are right, see \"Unexplained rows\" in `oncegate keys reconcile --help`.",
+            "unexplained rows: {rows}{}. Each of them may be a damaged form of a key that was \
+             executed, and that key must not be freed.\nCompare them with the upstream's data. A \
+             spreadsheet drops leading zeros and rounds long numbers: export again, and do not \
+             save the file in another application. If the rows are right, see \"Unexplained \
+             rows\" in `oncegate keys reconcile --help`.",
             accepted.unwrap_or_default()
         ))
     }
@@ -139,20 +141,21 @@ fn incomplete(
     let mut own = unsettled.iter().chain(controls.iter().map(|control| &control.key));
     if !own.any(|key| export.found.contains(key)) {
         return Some(
-            "none of its keys belongs to a record of this operation. Is it the right file, and the \
-             right column? CSV is the safest format."
+            "none of its keys belongs to a record of this operation. Check that you chose the \
+             right file and the right column. CSV is the safest format."
                 .to_owned(),
         );
     }
     let succeeded = controls.iter().filter(|control| control.has_succeeded);
     let mut missing = succeeded.filter(|control| !export.found.contains(&control.key));
     let first = missing.next()?;
-    let advice = first
-        .kind
-        .map(|_| " If the file has only some kinds of request, name each: --covers 'METHOD /path'");
+    let advice = first.kind.map(|_| {
+        " If the file covers only some endpoints, list each of them with --covers 'METHOD /path'"
+    });
     Some(format!(
-        "it is incomplete. Executions that succeeded between --since and --until and are not in the \
-         file: {}. One began at {}: {}\nExport again, from the primary database.{}",
+        "it is incomplete. Executions that succeeded between --since and --until and are not in \
+         the file: {}. One began at {}: {}\nExport the keys again from the primary database, \
+         because a replica may be behind.{}",
         missing.count() + 1,
         format_time(first.began),
         first.identity,

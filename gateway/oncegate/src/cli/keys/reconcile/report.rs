@@ -96,11 +96,11 @@ impl Report<'_> {
         if !left.is_empty() {
             writeln!(
                 out,
-                "\nTo resolve a record that is left, find out what happened, and run one of:\n  \
-                 oncegate keys resolve IDENTITY completed --fence FENCE --by NAME\n  oncegate keys \
-                 resolve IDENTITY never-happened --fence FENCE --by NAME\n\
-                 With `-` for IDENTITY and without --fence, it reads many such lines from standard \
-                 input."
+                "\nTo resolve one of the remaining records, find out what happened, and run one of:\n  \
+                 oncegate keys resolve IDENTITY completed --fence FENCE --by NAME\n  \
+                 oncegate keys resolve IDENTITY never-happened --fence FENCE --by NAME\n\
+                 To resolve many records with the same outcome, give `-` as IDENTITY, leave out \
+                 --fence, and pass their lines from this report on standard input."
             )?;
         }
         let (completed, never_happened) = (completed.len(), never_happened.len());
@@ -205,10 +205,10 @@ impl Report<'_> {
 /// The risk of completing records beside this many without a label.
 pub(super) fn unlabelled(records: u64) -> String {
     format!(
-        "Records without a label, usually from an earlier release: {records}. A key in the file \
-         may belong to one of them. Another caller's request with the same key would then be \
-         marked as completed without having run. If keys are unique among callers, as UUIDs are, \
-         add --accept-unlabelled."
+        "Records without a label, usually from an earlier release: {records}. Their keys cannot \
+         be compared with the file, so a key in the file may belong to one of them. Another \
+         caller's request with the same key would then be marked as completed without having \
+         run. If no two callers ever use the same key, as with UUIDs, add --accept-unlabelled."
     )
 }
 
@@ -227,14 +227,14 @@ fn explain(why: Why) -> (&'static str, &'static str) {
         ),
         Why::NotCovered => (
             "not-covered",
-            "The file is not known to cover these kinds of request, so they may have run. Export \
-             their keys too. If the export does cover them, list each kind that it covers: \
-             --covers 'METHOD /path'",
+            "The export may not cover the method and path of these requests, so they may have \
+             run. Export their keys too. If the export does cover them, list each kind that it \
+             covers: --covers 'METHOD /path'",
         ),
         Why::ElsewhereInFile => (
             "elsewhere-in-file",
-            "The key appears in the file, but was not read as the key of a row. Look at that \
-             place, or export only the keys and a column that cannot be mistaken for a key.",
+            "The key appears in the file, but was not read as the key of a row. Check where it \
+             appears, or export only the keys and a column that cannot be mistaken for a key.",
         ),
         Why::SharedByCallers => (
             "shared-by-callers",
@@ -248,8 +248,9 @@ fn explain(why: Why) -> (&'static str, &'static str) {
         ),
         Why::MayBeUnderWay => (
             "may-be-under-way",
-            "The upstream may have executed the request after the file's time. Export again later, with a \
-             later --until. If the upstream had stopped by then, shorten --after.",
+            "The upstream may have executed the request after the period that the file covers. \
+             Export again later, with a later --until. If you know that the upstream had stopped \
+             working on it by then, shorten --after.",
         ),
         Why::OutsideRange => (
             "outside-range",
@@ -257,8 +258,9 @@ fn explain(why: Why) -> (&'static str, &'static str) {
         ),
         Why::MayBeRepeated => (
             "may-be-repeated",
-            "The route has `on_unknown = \"retry\"` or `receipts`, so an earlier attempt may have \
-             run before --since. A retry is sent anyway, and resolves the record.",
+            "The route has `on_unknown = \"retry\"` or `receipts`, so an earlier attempt may \
+             have run before --since. The gateway forwards the next retry anyway, and its \
+             response resolves the record.",
         ),
         Why::NotForwarded => (
             "not-forwarded",
@@ -277,9 +279,12 @@ fn explain(why: Why) -> (&'static str, &'static str) {
         ),
         Why::Unreadable => (
             "unreadable",
-            "This gateway cannot read the record. Ask one that has its sealing key and the latest release.",
+            "This gateway cannot read the record. Use a gateway that has the record's sealing \
+             key and runs the latest release.",
         ),
-        Why::OtherOperation => ("other-operation", "The record is not of --operation."),
+        Why::OtherOperation => {
+            ("other-operation", "The record belongs to a different operation than --operation.")
+        }
     }
 }
 
