@@ -254,7 +254,7 @@ fn check_against_says_what_a_change_means_for_earlier_keys() {
     assert_eq!(code, Some(2), "{out}{err}");
     let changed = "scope changed from header x-api-key to header x-account";
     assert!(
-        out.contains(&format!("pay: {changed}: retries of keys from before would run again")),
+        out.contains(&format!("pay: {changed}: retries of earlier keys would run again")),
         "{out}"
     );
     assert!(err.contains(&format!("route `pay`: {changed}")), "{err}");
@@ -262,13 +262,13 @@ fn check_against_says_what_a_change_means_for_earlier_keys() {
 
     let (code, out, err) = against(&file("none.toml", &format!("{scope}\noverlap = \"none\"")));
     assert_eq!(code, Some(0), "{out}{err}");
-    assert!(out.contains("retries of keys from before will run again"), "{out}");
+    assert!(out.contains("retries of earlier keys will run again"), "{out}");
 
     let overlap = "overlap = { until = 2999-01-01T00:00:00Z, scope = { header = \"X-Api-Key\" } }";
     let new = file("overlap.toml", &format!("{scope}\n{overlap}"));
     let (code, out, err) = against(&new);
     assert_eq!(code, Some(0), "{out}{err}");
-    assert!(out.contains("keys from before count until 2999-01-01T00:00:00Z"), "{out}");
+    assert!(out.contains("earlier keys stay valid until 2999-01-01T00:00:00Z"), "{out}");
 
     let explained = oncegate(&["explain", "--config", &new, "/pay"]);
     let explained = text(&explained.stdout);

@@ -14,7 +14,7 @@ use super::policy_file;
 use crate::common::{oncegate, text, utc};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
-const TOO_SHORT: &str = "records of the old rule can live until";
+const TOO_SHORT: &str = "records made under the old settings can live until";
 
 /// Its records can live for 18 days: 7 unknown, 1 resolved, and 10 refused.
 fn route(operation: &str) -> Route {
@@ -154,7 +154,7 @@ async fn an_old_fingerprint_is_kept_while_an_unknown_record_can_have_it() {
     let launch = Launch::new(&store, policy(json().set("overlap", &overlap)));
     let gateway = launch.argument("--forget-earlier-keys").start().await;
     gateway.send(payment(KEY)).await.is_replay_of(answer.is_fresh(201));
-    assert!(!gateway.log().contains("can be taken out"), "{}", gateway.log());
+    assert!(!gateway.log().contains("and can be removed"), "{}", gateway.log());
 
     gateway.reload(policy(json())).await;
     let notes = last_reload(&gateway, "notes").await;

@@ -100,7 +100,7 @@ case!(on shared because "it needs two gateways",
         new.until_logged("so a retry of an earlier key runs again").await;
         old.kill();
         let old = Gateway::start(&store, scoped_by(&upstream, "X-Tenant")).await;
-        old.until_logged("is served as it was before a change").await;
+        old.until_logged("has its settings from before a change").await;
         new.kill();
         drop(old);
         Gateway::start(&store, scoped_by(&upstream, "X-Tenant"))

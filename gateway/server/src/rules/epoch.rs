@@ -390,7 +390,8 @@ pub fn ended_overlaps(generation: &Generation, now: SystemTime) -> Vec<String> {
         let rules = route.guard.iter().flat_map(|guard| guard.overlap.rules());
         notes.extend(rules.filter(|old| route.use_of(old, now).is_none()).map(|old| {
             format!(
-                "route `{}`: its overlap ended at {} and can be taken out. `oncegate overlap` does that",
+                "route `{}`: its overlap ended at {} and can be removed. Run `oncegate overlap` \
+                 to remove it",
                 route.operation,
                 format_time(old.until)
             )
@@ -440,14 +441,13 @@ pub fn differences(before: &[RouteEpoch], after: &Generation) -> Vec<Difference>
                     ("every request that had a key keeps it".to_owned(), false)
                 }
                 Some((old, _)) => {
-                    (format!("keys from before count until {}", format_time(old.until)), false)
+                    (format!("earlier keys stay valid until {}", format_time(old.until)), false)
                 }
                 None if guard.overlap == Overlap::Forget => {
-                    ("retries of keys from before will run again".to_owned(), false)
+                    ("retries of earlier keys will run again".to_owned(), false)
                 }
                 None => (
-                    "retries of keys from before would run again, so a reload is refused"
-                        .to_owned(),
+                    "retries of earlier keys would run again, so a reload is refused".to_owned(),
                     true,
                 ),
             };

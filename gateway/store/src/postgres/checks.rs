@@ -145,7 +145,8 @@ impl Facts {
         }
         if self.is_standby {
             return Err(
-                "PostgreSQL is a standby; reservations go to the primary, so name it in the URL"
+                "PostgreSQL is a standby; the gateway must write to the primary, so put the \
+                 primary's address in the URL"
                     .into(),
             );
         }
@@ -156,7 +157,9 @@ impl Facts {
         }
         if self.has_table() && self.has_function && !self.has_privileges {
             let grants = self.grants().trim_end().replace('\n', " ");
-            return Err(format!("the user lacks privileges; let the table's owner run: {grants}"));
+            return Err(format!(
+                "the user lacks privileges; ask the table's owner to run: {grants}"
+            ));
         }
         match self.loses_commits(requirements).filter(|_| !requirements.allow_volatile) {
             Some(danger) => Err(format!("{danger} (or store.allow_volatile, to accept it)")),
@@ -189,8 +192,9 @@ impl Facts {
         );
         warn(
             self.is_synchronous() && self.subscriber_may_confirm && !requirements.durable,
-            "PostgreSQL has * in synchronous_standby_names, so a logical subscriber can confirm commits that no \
-             standby has: after a failover their operations can run twice; name the standbys",
+            "PostgreSQL has * in synchronous_standby_names, so a logical subscriber can confirm \
+             commits that no standby has: after a failover their operations can run twice; list \
+             the standbys by name instead",
         );
         warn(self.waits_for_standby, WAITS_FOR_STANDBY);
         warn(

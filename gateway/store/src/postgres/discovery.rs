@@ -163,8 +163,8 @@ impl Survey {
             .find(|other| !other.is_same_server(current))?;
         Some(format!(
             "a second primary of PostgreSQL responds at {}, and this gateway does not use it: if \
-             another gateway does, a key can run at both. Stop the former primary, or make it a \
-             standby",
+             another gateway uses it, the same operation can run through both gateways. Stop the \
+             former primary, or make it a standby",
             other.server
         ))
     }

@@ -24,9 +24,9 @@ WHERE relname = 'oncegate_store' AND relkind = 'r' AND relpersistence <> 't' AND
   AND has_schema_privilege(relnamespace, 'USAGE') AND has_table_privilege(oid, 'SELECT')
 ORDER BY oid LIMIT $1";
 
-const GONE: &str = "the table oncegate_store is gone. Restore it as docs/operations/backup.md says, and the \
-                    gateway goes on. Do not start a gateway before that: it would create an empty table, and \
-                    retries would run again";
+const GONE: &str = "the table oncegate_store is gone. Restore it as docs/operations/backup.md describes, and \
+     the gateway will recover by itself. Do not start a gateway before that: it would create an \
+     empty table, and retries would run again";
 
 /// Whether a store that has never seen its table creates it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,9 +88,10 @@ impl Schema {
                 |other: &&String| seen_in.as_ref().is_none_or(|seen_in| seen_in == *other);
             if let Some(other) = others.iter().find(is_ours) {
                 return Err(format!(
-                    "the records of this namespace are in {other}.oncegate_store, but the user's search_path \
-                     does not lead there. Put {other} first, with ALTER ROLE … SET search_path. For a separate \
-                     store, see \"One table\" in docs/operations/postgres.md"
+                    "the records of this namespace are in {other}.oncegate_store, but the user's \
+                     search_path does not find that table. Put {other} first, with ALTER ROLE … \
+                     SET search_path. For a separate store, see \"One table\" in \
+                     docs/operations/postgres.md"
                 ));
             }
         }
@@ -105,8 +106,9 @@ impl Schema {
     pub(super) async fn second_table_warning(&self, connection: &mut Connection) -> Option<String> {
         let other = self.other_schemas(connection).await.ok()?.into_iter().next()?;
         Some(format!(
-            "this namespace is also in {other}.oncegate_store, which this gateway does not use: a retry of \
-             what is recorded there runs again here. See \"One table\" in docs/operations/postgres.md"
+            "this namespace is also in {other}.oncegate_store, which this gateway does not use: \
+             a retry of a request that is recorded there runs again through this gateway. See \
+             \"One table\" in docs/operations/postgres.md"
         ))
     }
 
@@ -151,7 +153,7 @@ impl Schema {
         // Another gateway may have been faster.
         match (created, Facts::read(connection, self.limit).await) {
             (_, Ok(facts)) if facts.has_table() && facts.has_function => Ok(facts),
-            (Ok(()), Ok(_)) => Err(format!("{what} was created, but its name does not lead to it")),
+            (Ok(()), Ok(_)) => Err(format!("{what} was created, but cannot be found by its name")),
             (Ok(()), Err(failure)) => Err(failure.message),
             (Err(failure), _) => {
                 *sql = format!("{sql}\n{}", before.grants());

@@ -129,13 +129,13 @@ fn mode(info: &Info<'_>, clustered: bool) -> Result<(), String> {
         // Accept an unknown mode. If it is wrong, the first commands fail.
         (Some(Mode::Standalone), false) | (Some(Mode::Cluster), true) | (None, _) => Ok(()),
         (Some(Mode::Cluster), false) => {
-            Err("Redis is a node of a Redis Cluster, and the URL is not that of \
-                                   one; write redis+cluster://host:port,…"
+            Err("Redis is a node of a Redis Cluster, but the URL is not a cluster URL; write \
+                 redis+cluster://host:port,…"
                 .to_owned())
         }
         (Some(Mode::Standalone), true) => {
-            Err("Redis is no Redis Cluster (cluster_enabled is 0), and the \
-                                     URL is that of one; write redis:// or redis+sentinel://"
+            Err("Redis is not a Redis Cluster (cluster_enabled is 0), but the URL is for a \
+                 cluster; write redis:// or redis+sentinel://"
                 .to_owned())
         }
         (Some(Mode::Sentinel), _) => Err("this is a sentinel, which keeps no records; write \
@@ -148,7 +148,8 @@ fn primary(info: &Info<'_>) -> Result<(), String> {
     match info.get("role") {
         "master" => Ok(()),
         role => Err(format!(
-            "Redis has the role {role:?}; reservations go to the primary, so point the URL there"
+            "Redis has the role {role:?}; the gateway must write to the primary, so put the \
+             primary's address in the URL"
         )),
     }
 }
@@ -181,8 +182,8 @@ fn persistence(
     if info.get("aof_enabled") == "1" {
         warnings.extend(fsync(config.fsync.as_deref(), info.get("aof_delayed_fsync")));
     } else if !requirements.durable {
-        let danger = "Redis keeps no append-only file: when it restarts it has forgotten recent \
-                      reservations, and their operations can run twice";
+        let danger = "Redis keeps no append-only file: when it restarts it loses recent reservations, and \
+             their operations can run twice";
         if !requirements.allow_volatile {
             return Err(format!(
                 "{danger}; set appendonly yes (or store.allow_volatile, to accept it; or store.durable, \
@@ -211,9 +212,9 @@ fn fsync(policy: Option<&str>, delayed: &str) -> Option<String> {
     let policy = if late.is_empty() { policy } else { policy.or(Some("everysec")) };
     let policy = policy.filter(|policy| *policy != "always")?;
     Some(format!(
-        "Redis has appendfsync {policy}: when its machine loses power it forgets the last second or \
-         more, and when it is killed while its disk syncs, up to two seconds. Those operations can \
-         run twice; set appendfsync always.{late}"
+        "Redis has appendfsync {policy}: a power failure loses the writes of the last second or \
+         more. If Redis is killed during a disk sync, it loses up to two seconds of writes. \
+         Those operations can run twice; set appendfsync always.{late}"
     ))
 }
 
@@ -225,8 +226,8 @@ fn replicas(info: &Info<'_>, config: &ServerConfig, wanted: usize) -> Vec<String
     let online = info.online_replicas();
     if online < wanted {
         warnings.push(format!(
-            "Redis has {online} connected replicas and store.wait_replicas asks for {wanted}: \
-             nothing is sent upstream until there are more"
+            "Redis has {online} connected replicas and store.wait_replicas asks for {wanted}: no \
+             guarded request is sent to the upstream until enough replicas are connected"
         ));
     }
     // Shown only when min-replicas-to-write is set.
@@ -238,7 +239,8 @@ fn replicas(info: &Info<'_>, config: &ServerConfig, wanted: usize) -> Vec<String
     if too_low {
         warnings.push(format!(
             "Redis has a min-replicas-to-write below store.wait_replicas: a primary that is cut \
-             off goes on taking reservations of other clients; set min-replicas-to-write {wanted}"
+             off from its replicas keeps accepting reservations from other clients; set \
+             min-replicas-to-write {wanted}"
         ));
     }
     warnings
@@ -346,7 +348,7 @@ mod tests {
             let info = info(&[("aof_delayed_fsync", delayed)]);
             check(&info, &config, &Requirements::default()).expect("only a warning").join("\n")
         };
-        assert!(result("0").contains("killed while its disk syncs"), "{}", result("0"));
+        assert!(result("0").contains("killed during a disk sync"), "{}", result("0"));
         assert!(!result("0").contains("slow") && result("7").contains("disk is slow: 7 syncs"));
     }
 

@@ -40,10 +40,12 @@ impl SecondPrimary {
                 is_there: own.zip(new).is_some_and(|(own, new)| own != new),
             };
         }
-        self.is_there.then(|| format!(
-            "a second primary of Redis accepts new connections to {address}, and this gateway does \
-             not use it: if another gateway does, a key can run at both. Stop the former primary, \
-             or make it a replica"
-        ))
+        self.is_there.then(|| {
+            format!(
+                "a second primary of Redis accepts new connections to {address}, and this gateway \
+             does not use it: if another gateway uses it, the same operation can run through \
+             both gateways. Stop the former primary, or make it a replica"
+            )
+        })
     }
 }

@@ -169,7 +169,7 @@ impl Member {
             fs::write(path, self.overwritten.take().context("no build was overwritten")?)?;
             output = self.run(&arguments).await?;
         }
-        if output.err.contains("Name a copy of the earlier policy") {
+        if output.err.contains("Pass a copy of the earlier policy") {
             let copy = self.applied.last().context("nothing has served")?.path().join(POLICY);
             let copy = copy.to_string_lossy();
             arguments.pop();

@@ -32,6 +32,8 @@ pub(super) fn for_settings(epoch: &Epoch, before: &Epoch) -> Option<String> {
     };
     let is_by_plugins = changed("key") && own_secret(epoch) == own_secret(before);
     (changed(SECRETS) && !is_by_plugins).then(|| {
-        "Give the earlier secret as `secrets.fingerprint_former`, or \"none\" there if there was none. Or set overlap = \"none\" to forget those keys".to_owned()
+        "Set `secrets.fingerprint_former` to the earlier secret, or to \"none\" if there was no \
+         secret before. Alternatively, set overlap = \"none\" to forget those keys"
+            .to_owned()
     })
 }

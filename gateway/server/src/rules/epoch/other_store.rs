@@ -12,9 +12,9 @@ pub fn other_store_note(before: &StoreSettings, after: &StoreSettings) -> Option
         ));
     }
     (before.address.place() != after.address.place()).then(|| {
-        "`store.url` has changed: another store knows no keys, so retries would run again after a \
-         restart. Unless it is a new address of the same store, first move the records with \
-         `oncegate store copy`, as docs/operations/moving.md describes"
+        "`store.url` has changed: a different store does not have the earlier keys, so retries \
+         would run again after a restart. Unless it is a new address of the same store, first \
+         move the records with `oncegate store copy`, as docs/operations/moving.md describes"
             .to_owned()
     })
 }

@@ -130,7 +130,7 @@ fn describe(writes: &GuardedWrites, handling: Handling<'_>) -> Option<String> {
         Handling::Unguarded(by) => {
             format!("the route `{by}` forwards it, so retries run again. {ADVICE}")
         }
-        Handling::NoRoute => format!("no route takes it, so it gets 404. {ADVICE}"),
+        Handling::NoRoute => format!("no route matches it, so it gets 404. {ADVICE}"),
     };
     Some(format!("`{writes}` is no longer guarded: {effect}"))
 }

@@ -113,7 +113,8 @@ fn field_of(operation: &str) -> String {
 pub(super) fn shortfall(route: &Route, old: &OldKeys, records_until: SystemTime) -> Option<String> {
     route.use_of(old, records_until).is_none().then(|| {
         format!(
-            "records of the old rule can live until {}: a retry that comes after the overlap can run again",
+            "records made under the old settings can live until {}, so a retry that arrives \
+             after the overlap has ended can run again",
             format_time(records_until)
         )
     })
@@ -171,7 +172,9 @@ impl RouteChange<'_> {
                     running.truncate(position);
                     running.retain(|old| !self.is_found_by_another_route(&old.epoch));
                     notes.push(format!(
-                        "{changes}: this returns to an earlier rule. If clients send a key or a caller that only the later rule has read, their retries run again"
+                        "{changes}: this returns to earlier settings. If clients send their key \
+                         or identify themselves in a way that only the newer settings read, \
+                         their retries run again"
                     ));
                 }
                 (None, None) if !running.is_empty() && self.corrects_dead_auth() => notes.push(format!(

@@ -472,15 +472,16 @@ fn check(
             RouteChange { former, records_until, after, route, guard, epoch, trigger, now };
         match (change.check(), &guard.overlap) {
             (Err(rule), Overlap::Unsaid) if has_served => review.notes.push(format!(
-                "route `{}` is served as it was before a change, or beside gateways with other policies: {rule}",
+                "route `{}` either has its settings from before a change, or runs alongside \
+                 gateways with other policies: {rule}",
                 route.operation
             )),
             // It was reviewed when it first served.
             (_, _) if has_served => {}
             (Ok(notes), _) => review.notes.extend(notes),
             (Err(rule), _) if !has_past => review.notes.push(format!(
-                "route `{}`: another gateway on this store has this operation for another upstream. \
-                 If this one takes its place: {rule}",
+                "route `{}`: another gateway on this store uses the same operation name for a \
+                 different upstream. If this gateway replaces that one: {rule}",
                 route.operation
             )),
             (Err(rule), _) if !may_refuse => review.notes.push(format!(
@@ -505,9 +506,9 @@ fn dropped_secret(
     let ends = others.map(|(used, rules)| from_seconds(used.used) + rules.record_lifetime(today));
     let last = ends.max().filter(|end| *end > now)?;
     Some(format!(
-        "until {} there may be records that were made with another `secrets.fingerprint`: unless it is \
-         given as `secrets.fingerprint_former`, retries of those requests get 422, or run again where \
-         their keys are derived",
+        "until {} there may be records that were made with another `secrets.fingerprint`: unless \
+         you set `secrets.fingerprint_former` to that secret, retries of those requests get 422, \
+         or run again if their keys are derived",
         format_time(last)
     ))
 }

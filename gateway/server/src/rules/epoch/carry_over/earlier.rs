@@ -20,7 +20,7 @@ const ROLLOUT_TIME: Duration = Duration::from_secs(24 * 60 * 60);
 const ROLLOUT_TIME_MIN: Duration = Duration::from_secs(60 * 60);
 
 /// The advice whenever the gateway or the store lacks something.
-pub(super) const NAME_THE_FILE: &str = "Name a copy of the earlier policy with --against PATH";
+pub(super) const NAME_THE_FILE: &str = "Pass a copy of the earlier policy with --against PATH";
 
 /// The key rules of a running gateway and of its store, without secrets. `GET /key-history` returns it.
 #[derive(Default, Serialize, Deserialize)]

@@ -30,7 +30,7 @@ pub(super) fn write(
     redefinitions: &mut Redefinitions<'_>,
     now: SystemTime,
 ) -> Result<(Value, SystemTime), String> {
-    let unknown = || format!("the settings of its running overlap are not stored. {NAME_THE_FILE}");
+    let unknown = || format!("the settings of its current overlap are not stored. {NAME_THE_FILE}");
     let (words, file) = (rule.words.ok_or_else(unknown)?, &new.written.file);
     let differs = |part: &str| new.epoch.parts_beside_tenant(rule.epoch).any(|name| name == part);
     let mut table = json!({});
