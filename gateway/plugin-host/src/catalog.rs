@@ -185,7 +185,8 @@ fn link(
     let exports = GuestIndices::new(&pre).map_err(wrong_interface)?;
     let has = |name: &str| component.get_export_index(None, name).is_some();
     if has("ask") != has("judge") {
-        let rule = "it has one of the exports `ask` and `judge`, which belong together";
+        let rule =
+            "it exports only one of `ask` and `judge`, but a plugin must export both or neither";
         return Err(LoadError::WrongInterface(rule.into()));
     }
     let (settles, probes) = (has("settle"), has("ask"));

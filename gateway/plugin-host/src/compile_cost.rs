@@ -29,10 +29,16 @@ pub(crate) fn check(bytes: &[u8]) -> Result<(), String> {
         Some(count) if count <= INSTANCES_MAX => {}
         Some(count) => {
             return Err(format!(
-                "it consists of {count} instances, at most {INSTANCES_MAX} are run"
+                "it consists of {count} instances, but the gateway allows at most {INSTANCES_MAX}"
             ));
         }
-        None => return Err("it hands components to components, which is not run".into()),
+        None => {
+            return Err(
+                "it passes one component to another as an argument, which the gateway does not \
+             support"
+                    .into(),
+            );
+        }
     }
     let mut total = 0_u64;
     for payload in Parser::new(0).parse_all(bytes) {
@@ -42,9 +48,10 @@ pub(crate) fn check(bytes: &[u8]) -> Result<(), String> {
             if cost > COST_MAX || total > TOTAL_COST_MAX {
                 let offset = body.range().start;
                 return Err(format!(
-                    "the function at byte {offset} has too many locals and branches to be compiled \
-                     ({cost} times, at most {COST_MAX}; all functions together at most \
-                     {TOTAL_COST_MAX}); split it up"
+                    "the function at byte {offset} has too many locals and branches to be \
+                     compiled (locals times branches is {cost}; the limit is {COST_MAX} for one \
+                     function and {TOTAL_COST_MAX} for all together); split it into smaller \
+                     functions"
                 ));
             }
         }

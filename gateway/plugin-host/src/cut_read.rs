@@ -25,8 +25,9 @@ impl Message {
                  not run. Call `body.read-all` instead"
             }
             Self::Response => {
-                "it asks `answer.read` for more than the 64 KiB that one call returns, and does not read \
-                 the rest. So it decides by a part of the response. Call `answer.read-all` instead"
+                "it asks `answer.read` for more than the 64 KiB that one call returns, and does \
+                 not read the rest. So its decision is based on only part of the response. Call \
+                 `answer.read-all` instead"
             }
         }
     }

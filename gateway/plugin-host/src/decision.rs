@@ -135,7 +135,9 @@ pub(crate) fn accept(
 /// Checks the total size of the text in one output of a guest.
 pub(crate) fn check_size(bytes: usize, bytes_max: usize) -> Result<(), DeriveError> {
     if bytes > bytes_max {
-        return invalid_output(format!("it has {bytes} bytes, at most {bytes_max} are allowed"));
+        return invalid_output(format!(
+            "it has {bytes} bytes, but at most {bytes_max} are allowed"
+        ));
     }
     Ok(())
 }
@@ -148,11 +150,13 @@ fn accept_refusal(refusal: wire::Refusal) -> Result<Refusal, DeriveError> {
     // Its attributes have no meaning yet.
     let wire::Refusal { status, code, detail, attributes: _ } = refusal;
     if !(400..=499).contains(&status) {
-        return invalid_output(format!("a refusal has status 400 to 499, not {status}"));
+        return invalid_output(format!("a refusal must have status 400 to 499, not {status}"));
     }
     let allowed = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
     if code.is_empty() || code.len() > CODE_BYTES_MAX || !code.bytes().all(allowed) {
-        return invalid_output("the code of a refusal is 1 to 64 characters of a-z, 0-9 and -");
+        return invalid_output(
+            "the code of a refusal must be 1 to 64 characters of a-z, 0-9 and -",
+        );
     }
     Ok(Refusal { status, code, detail: clean_message(detail) })
 }
@@ -198,11 +202,13 @@ fn check_part_count(tracking: &Tracking) -> Result<(), DeriveError> {
         (count + 1, of_body + usize::from(part.reads_body()))
     });
     if count > PARTS_MAX {
-        return invalid_output(format!("it names {count} parts, at most {PARTS_MAX} are allowed"));
+        return invalid_output(format!(
+            "it lists {count} parts, but at most {PARTS_MAX} are allowed"
+        ));
     }
     if of_body > BODY_PARTS_MAX {
         return invalid_output(format!(
-            "it names {of_body} parts made from the body, at most {BODY_PARTS_MAX} are allowed"
+            "it lists {of_body} parts made from the body, but at most {BODY_PARTS_MAX} are allowed"
         ));
     }
     Ok(())
@@ -223,7 +229,7 @@ fn accept_key(
             let (parts, other) = accept_with_alternative(parts, needs)?;
             if parts.is_empty() || other.as_ref().is_some_and(Vec::is_empty) {
                 return invalid_output(
-                    "a key derived from no parts would be one key for all requests",
+                    "a key derived from no parts would be the same for all requests",
                 );
             }
             Ok((KeySource::Derived(parts), other.map(KeySource::Derived)))
@@ -253,11 +259,13 @@ fn accept_part(part: wire::Part, needs: Needs) -> Result<Part, DeriveError> {
     let part = convert_part(part)?;
     if part.reads_body() && !needs.body {
         return invalid_output(
-            "a part of the body, which the manifest does not declare under `needs`",
+            "it uses a part of the body, but the manifest does not declare the body under `needs`",
         );
     }
     if part == Part::Principal && !needs.principal {
-        return invalid_output("the principal, which the manifest does not declare under `needs`");
+        return invalid_output(
+            "it uses the principal, which the manifest does not declare under `needs`",
+        );
     }
     match part.check() {
         Ok(()) => Ok(part),
@@ -291,7 +299,7 @@ fn convert_part(part: wire::Part) -> Result<Part, DeriveError> {
             // Skipping it would make requests equal that the plugin tells apart.
             None => {
                 return invalid_output(format!(
-                    "a part of a kind that this gateway does not know: {kind:?}"
+                    "it uses a part of a kind that this gateway does not know: {kind:?}"
                 ));
             }
         },

@@ -44,7 +44,9 @@ pub enum AdaptedMessage {
 pub(crate) fn apply(edits: Vec<Edit>, answer: &Answer) -> Result<Adapted, DeriveError> {
     if edits.len() > EDITS_MAX {
         let count = edits.len();
-        return invalid_output(format!("it has {count} edits, at most {EDITS_MAX} are allowed"));
+        return invalid_output(format!(
+            "it has {count} edits, but at most {EDITS_MAX} are allowed"
+        ));
     }
     check_size(edits.iter().map(body_edit_size).sum(), EDIT_BYTES_MAX)?;
     let (mut headers, mut check) = (None, HeaderCheck::default());
@@ -106,7 +108,7 @@ fn json_span(answer: &Answer, pointer: &str) -> Result<Option<Span>, DeriveError
         Ok(span) => Ok(span),
         Err(JsonError::NotJson) => Ok(None),
         Err(JsonError::DuplicateName) => {
-            invalid_output("the pointer of `set-json` names a field that the message has twice")
+            invalid_output("the pointer of `set-json` refers to a field that the message has twice")
         }
         Err(JsonError::TooDeep) => invalid_output("the pointer of `set-json` has too many steps"),
     }
@@ -117,7 +119,8 @@ fn byte_span(body: &[u8], offset: u64, length: u64) -> Result<Span, DeriveError>
     match (inside(offset), offset.checked_add(length).and_then(inside)) {
         (Some(start), Some(end)) => Ok(start..end),
         _ => invalid_output(format!(
-            "`splice` names {length} bytes at offset {offset}, and the message has {}",
+            "`splice` replaces {length} bytes at offset {offset}, but the length of the message \
+             is {}",
             body.len()
         )),
     }

@@ -20,7 +20,8 @@ pub enum LoadError {
     Engine(String),
     /// The bytes are not those that the policy pins.
     #[error(
-        "the component has SHA-256 {found}, the policy pins {pinned}; update the pin if the change is wanted"
+        "the component has SHA-256 {found}, but the policy pins {pinned}; update the pin if the \
+         change is intended"
     )]
     PinMismatch {
         /// What the policy says, in hexadecimal.
@@ -30,7 +31,8 @@ pub enum LoadError {
     },
     /// The component is over the size limit.
     #[error(
-        "the component has {bytes} bytes, at most {max} are allowed; strip debug information or raise `plugin_limits.component_size`"
+        "the component has {bytes} bytes, but at most {max} are allowed; strip debug information \
+         or raise `plugin_limits.component_size`"
     )]
     TooLarge {
         /// Its size.
@@ -56,7 +58,8 @@ pub enum LoadError {
     },
     /// It imports something that a pure plugin must not use.
     #[error(
-        "the component imports `{import}`, which a plugin may not: the same request must always give the same key; {hint}"
+        "the component imports `{import}`, which a plugin may not import, because the same \
+         request must always give the same key; {hint}"
     )]
     ForbiddenImport {
         /// The name of the import.
@@ -228,7 +231,9 @@ impl DeriveError {
             Some(trap) => Self::Trapped(trap::explain(error, trap, last_error)),
             // The guest returned, or passed to the host, something that is not a value of the
             // interface: not UTF-8, a wild pointer, a case that does not exist, too many bytes.
-            None => Self::InvalidOutput("not a value of the interface, or too large".into()),
+            None => Self::InvalidOutput(
+                "a value is not valid for its type in the interface, or is too large".into(),
+            ),
         }
     }
 }

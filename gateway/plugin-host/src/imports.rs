@@ -617,7 +617,7 @@ impl tools::Host for HostState {
 fn parse_json(text: &str) -> Result<Json, String> {
     if text.len() > JSON_BYTES_MAX {
         return Err(format!(
-            "the text has {} bytes, at most {JSON_BYTES_MAX} are read",
+            "the text has {} bytes, but at most {JSON_BYTES_MAX} can be read",
             text.len()
         ));
     }
@@ -631,7 +631,7 @@ fn captures(
 ) -> Result<Option<Vec<Option<String>>>, String> {
     if text.len() > TEXT_BYTES_MAX {
         return Err(format!(
-            "the text has {} bytes, at most {TEXT_BYTES_MAX} are matched",
+            "the text has {} bytes, but at most {TEXT_BYTES_MAX} can be matched",
             text.len()
         ));
     }
@@ -643,7 +643,7 @@ fn captures(
 
 fn compile(pattern: &str) -> Result<Regex, String> {
     if pattern.len() > PATTERN_BYTES_MAX {
-        return Err(format!("a pattern has at most {PATTERN_BYTES_MAX} bytes"));
+        return Err(format!("a pattern may have at most {PATTERN_BYTES_MAX} bytes"));
     }
     RegexBuilder::new(pattern)
         .size_limit(PATTERN_COMPILED_BYTES_MAX)
@@ -696,7 +696,7 @@ pub(crate) fn hint(import: &str) -> &'static str {
          Build for WASI 0.2 without this interface (componentize-js: `-d http fetch-event`), or \
          build a core module, and run `oncegate plugin componentize` on it"
     } else {
-        "remove it; plugins get the request, the body, tools and a log, nothing else"
+        "remove this import; the gateway gives plugins only the request, the body, tools and a log"
     }
 }
 

@@ -40,7 +40,11 @@ impl<'a> Layout<'a> {
             }
             let mut own = instantiations.iter().filter(|(component, _)| *component == number);
             match (own.next(), own.next()) {
-                (_, Some(_)) => Err("one of its components has two instances".to_owned()),
+                (_, Some(_)) => {
+                    Err("one of its nested components is instantiated more than once, which the \
+                     gateway does not support"
+                        .to_owned())
+                }
                 (only, None) => Ok(Section { raw, instance: only.map(|(_, instance)| *instance) }),
             }
         };

@@ -5,7 +5,8 @@
 pub enum PartError {
     /// Not a pointer of RFC 6901.
     #[error(
-        "{0:?} is not a JSON pointer: it begins with / and writes ~ as ~0 and / in a name as ~1"
+        "{0:?} is not a JSON pointer: it must begin with /, and within a name, ~ is written as \
+         ~0 and / as ~1"
     )]
     BadPointer(String),
     /// Leaving out the whole body would make all bodies equal.

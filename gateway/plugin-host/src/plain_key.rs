@@ -28,7 +28,9 @@ impl PlainKey {
         match header.parse() {
             Ok(header) if declared.next().is_none() => Ok(Some(Self(header))),
             Ok(_) | Err(_) => {
-                let rule = format!("the manifest's attribute `{KEY_HEADER}` is one header name");
+                let rule = format!(
+                    "the manifest's attribute `{KEY_HEADER}` must be exactly one header name"
+                );
                 Err(LoadError::failed("in `configure`", crate::DeriveError::InvalidOutput(rule)))
             }
         }

@@ -35,14 +35,18 @@ impl<'a> Precompiled<'a> {
         // the file has no effect. Wasmtime itself refuses the code of another version or CPU.
         let component = unsafe { Component::deserialize(engine, file.body()) };
         component
-            .inspect_err(|error| tracing::debug!(%error, "a compiled component is not used"))
+            .inspect_err(
+                |error| tracing::debug!(%error, "a compiled component in the cache cannot be used"),
+            )
             .ok()
     }
 
     pub(crate) fn store(&self, component: &Component) {
         match component.serialize() {
             Ok(code) => self.directory.write(&self.name, &code, 0o600),
-            Err(error) => tracing::debug!(%error, "a compiled component is not kept"),
+            Err(error) => {
+                tracing::debug!(%error, "a compiled component cannot be saved in the cache")
+            }
         }
     }
 }

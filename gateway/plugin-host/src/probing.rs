@@ -98,15 +98,15 @@ pub(crate) fn accept(
     let method = match method.as_str() {
         "GET" => Method::GET,
         "HEAD" => Method::HEAD,
-        _ => return invalid_output("a probe is a GET or a HEAD, which change nothing"),
+        _ => return invalid_output("a probe must be a GET or a HEAD, so that it changes nothing"),
     };
     // The parser would silently drop a fragment.
     let is_valid = path.starts_with('/') && !path.contains('#') && path.len() <= PATH_BYTES_MAX;
     let Some(path) = is_valid.then(|| path.parse().ok()).flatten() else {
-        return invalid_output("the path of a probe begins with / and is percent-encoded");
+        return invalid_output("the path of a probe must begin with / and be percent-encoded");
     };
     if headers.len() > HEADERS_MAX {
-        return invalid_output(format!("a probe has at most {HEADERS_MAX} headers"));
+        return invalid_output(format!("a probe may have at most {HEADERS_MAX} headers"));
     }
     let mut accepted = HeaderMap::new();
     for (name, value) in headers {

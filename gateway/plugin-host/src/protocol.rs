@@ -107,11 +107,12 @@ impl WrittenRefusal {
         // A redirect would make the client send the refused request elsewhere.
         let is_allowed = matches!(status, 200..=299 | 400..=599);
         let Some(code) = StatusCode::from_u16(status).ok().filter(|_| is_allowed) else {
-            let rule = format!("a response has status 200 to 299 or 400 to 599, not {status}");
+            let rule =
+                format!("a response must have status 200 to 299 or 400 to 599, not {status}");
             return invalid_output(rule);
         };
         if matches!(status, 204 | 205) && !body.is_empty() {
-            return invalid_output(format!("a response with status {status} has no body"));
+            return invalid_output(format!("a response with status {status} must not have a body"));
         }
         check_size(body.len(), RESPONSE_BYTES_MAX)?;
         let (mut headers, mut check) = (HeaderMap::new(), HeaderCheck::default());

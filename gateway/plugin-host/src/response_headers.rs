@@ -40,7 +40,7 @@ impl HeaderCheck {
         self.lines += 1;
         self.count(name)?;
         let Ok(name) = HeaderName::from_bytes(name.as_bytes()) else {
-            return invalid_output("a header name is not a token of HTTP");
+            return invalid_output("a header name is not a valid HTTP token");
         };
         let text = name.as_str();
         if RESERVED.contains(&text) || RESERVED_PREFIXES.iter().any(|it| text.starts_with(it)) {

@@ -35,8 +35,8 @@ pub(crate) fn accept(
         wire::Meaning::Store => Meaning::Store,
         wire::Meaning::Release if !may_release(status) => {
             return invalid_output(format!(
-                "it releases the key after status {status}; a success or a redirect was executed, \
-                 and a retry would run it again"
+                "it releases the key after status {status}; a success or a redirect means that \
+                 the request was executed, so a retry would run it again"
             ));
         }
         wire::Meaning::Release => Meaning::Release,

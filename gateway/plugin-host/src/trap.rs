@@ -29,15 +29,15 @@ const RUNTIME_PREFIXES: [&str; 16] = [
 /// plugin wanted.
 const WASI_STUBS: [(&str, &str); 6] = [
     ("_clock_now", "it asked for the time, but a plugin has no clock"),
-    ("random_get_random", "it asked for random numbers, but a plugin has none"),
+    ("random_get_random", "it asked for random numbers, but a plugin has no source of randomness"),
     (
         "preopens_get_directories",
-        "it opened a file, but a plugin has none. Python opens files to import a module, so import \
-         every module at the top of the plugin",
+        "it opened a file, but a plugin has no file system. Python opens files to import a \
+         module, so import every module at the top of the plugin",
     ),
     ("stdout_get_stdout", "it printed, but a plugin has no standard output; use `log.write`"),
     ("stderr_get_stderr", "it printed, but a plugin has no standard error; use `log.write`"),
-    ("instance_network", "it used the network, but a plugin has none"),
+    ("instance_network", "it used the network, but a plugin has no network access"),
 ];
 
 /// The reason for a trap and its location. `last_error` is what the guest logged last, or empty.
@@ -66,21 +66,22 @@ fn abort_reason(function: Option<&String>) -> &'static str {
 fn reason(trap: Trap) -> &'static str {
     match trap {
         Trap::StackOverflow => {
-            "the stack is used up (`plugin_limits.stack`), as by a recursion without an end"
+            "the stack is used up (`plugin_limits.stack`), for example by infinite recursion"
         }
         Trap::UncaughtException => "it did not catch an exception",
         Trap::NullReference => "it used a null reference",
         Trap::ArrayOutOfBounds => "it used an index outside of an array",
         Trap::CastFailure => "it cast a reference to the wrong type",
         Trap::MemoryOutOfBounds | Trap::HeapMisaligned => {
-            "it read or wrote outside of its memory, as with a wrong pointer or a recursion without an end"
+            "it read or wrote outside of its memory, for example through an invalid pointer or \
+             infinite recursion"
         }
         Trap::IntegerDivisionByZero => "it divided by zero",
         Trap::IntegerOverflow | Trap::BadConversionToInteger => {
             "a number does not fit the type that it was converted to"
         }
         Trap::TableOutOfBounds | Trap::IndirectCallToNull | Trap::BadSignature => {
-            "it called a function through a wrong pointer"
+            "it called a function through an invalid pointer"
         }
         Trap::UnreachableCodeReached => "a panic, an abort or a failed assertion",
         _ => "it broke a rule of WebAssembly",

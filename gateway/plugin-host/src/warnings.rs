@@ -44,8 +44,8 @@ impl Warning {
                  function of `body` returns `not-buffered`; add `body` to `needs` in the manifest"
             }
             Self::BadPointer(_) => {
-                "it uses a text that is not a JSON pointer, and finds nothing; a pointer is empty or \
-                 begins with `/`, such as `/order/id`"
+                "it uses a string that is not a JSON pointer, so it finds nothing; a pointer is \
+                 empty or begins with `/`, such as `/order/id`"
             }
             Self::RetentionCut { .. } => {
                 "it asks for a longer retention than `retention_max` of the route, so that limit \

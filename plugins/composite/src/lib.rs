@@ -39,7 +39,7 @@ impl Composite {
             config.problem(
                 "/key",
                 "needs a source that tells requests apart: a constant, the method and the route \
-                 are one key for all",
+                 would give all requests the same key",
             );
         }
         if retention_ms == Some(0) {

@@ -53,7 +53,10 @@ impl Settings {
 /// `body-json` or `form` together with `ignore` is one part: the body without those values.
 fn read_parts(config: &mut Config, words: &[String], ignore: &[String]) -> Vec<Part> {
     if words.iter().all(|word| word == HOST) {
-        config.problem("/parts", "at least one part is needed: no parts is one key for all");
+        config.problem(
+            "/parts",
+            "at least one part is needed, because otherwise all requests would get the same key",
+        );
     }
     let mut found = Vec::with_capacity(words.len());
     for (index, word) in words.iter().enumerate().filter(|(_, word)| *word != HOST) {

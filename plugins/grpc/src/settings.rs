@@ -41,7 +41,7 @@ impl Settings {
         });
         let (json_field, header) = (config.text("json_field"), config.text("header"));
         if field.is_none() && header.is_none() {
-            config.problem("", "needs `field`, `header` or both: where the key is");
+            config.problem("", "needs `field`, `header` or both, to say where the key is");
         }
         let is_name = |name: &str, others: &[u8]| {
             let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || others.contains(&byte);
@@ -57,7 +57,8 @@ impl Settings {
             config.problem("/json_field", rule);
         }
         if json_field.is_some() && field.is_none() {
-            config.problem("/json_field", "needs `field`, the number of the same field");
+            config
+                .problem("/json_field", "also needs `field`, set to the number of the same field");
         }
 
         let mut rules = Rules::default();

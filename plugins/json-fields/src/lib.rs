@@ -32,10 +32,14 @@ impl JsonFields {
         let empty = EmptyValues::read(&mut config);
         let bounds = Bounds::read(&mut config);
         if fields.is_empty() {
-            config.problem("/fields", "at least one field is needed: no field is one key for all");
+            config.problem(
+                "/fields",
+                "at least one field is needed, because otherwise all requests would get the same \
+                 key",
+            );
         }
         if optional.iter().any(|part| fields.contains(part)) {
-            config.problem("/optional", "must not name a field that /fields names");
+            config.problem("/optional", "must not list a field that is also in /fields");
         }
         config.finish()?;
         Ok(Self { fields, optional, required, empty, bounds })

@@ -192,7 +192,7 @@ fn read_sources(table: &Value, dialect: Dialect) -> Result<Sources, Vec<Problem>
         config.problem(&format!("/{}", dialect.argument()), NOT_A_POINTER);
     }
     if meta.as_deref().is_some_and(|name| name.is_empty() || name.starts_with('/')) {
-        config.problem("/meta", "must be the name of a member of _meta, not a JSON pointer");
+        config.problem("/meta", "must be the name of a field of _meta, not a JSON pointer");
     }
     let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
     if header.as_deref().is_some_and(|name| name.is_empty() || !name.bytes().all(is_token)) {

@@ -32,7 +32,7 @@ pub fn parse(word: &str) -> Result<Part, String> {
 
 fn parse_named(word: &str) -> Result<Part, String> {
     match word.split_once(':') {
-        Some((_, "")) => Err(format!("nothing after the colon of {word:?}")),
+        Some((_, "")) => Err(format!("a name must follow the colon in {word:?}")),
         Some(("header", name)) => Ok(Part::Header(name.to_ascii_lowercase())),
         Some(("query", name)) => Ok(Part::QueryParam(name.into())),
         Some(("path-param", name)) => Ok(Part::PathParam(name.into())),
@@ -48,8 +48,8 @@ fn parse_named(word: &str) -> Result<Part, String> {
 }
 
 /// The error message for a string that is not a JSON pointer.
-pub const NOT_A_POINTER: &str =
-    "is not a JSON pointer: it begins with / and writes ~ as ~0 and / in a name as ~1";
+pub const NOT_A_POINTER: &str = "is not a JSON pointer: it must begin with /, and within a name, \
+                                 ~ is written as ~0 and / as ~1";
 
 /// A pointer of RFC 6901 to something inside the document. The whole document has a part of
 /// its own.

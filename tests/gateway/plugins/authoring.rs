@@ -60,7 +60,7 @@ fn the_first_mistakes_of_authors_are_named() {
     let workspace = Workspace::new();
     for (mistake, named) in [
         ("undeclared-body", "warning: it asks for the body, but `configure` does not declare"),
-        ("slashless", "warning: \"order\": it uses a text that is not a JSON pointer"),
+        ("slashless", "warning: \"order\": it uses a string that is not a JSON pointer"),
     ] {
         let (checked, code) = workspace.plugin("check", mistake, false);
         assert!(code == 0 && checked.contains(named) && !checked.contains("ok: "), "{checked}");

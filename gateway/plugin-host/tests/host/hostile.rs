@@ -226,7 +226,7 @@ async fn a_forbidden_import_is_named_with_the_flag_that_removes_it() {
     check("wasi:clocks/wall-clock@0.2.6", "--stub-wasi").await;
     check("wasi:random/random@0.2.6", "wasm32-unknown-unknown").await;
     check("oncegate:plugin/request@2.0.0", "version 1").await;
-    check("evil:corp/exfiltrate", "remove it").await;
+    check("evil:corp/exfiltrate", "remove this import").await;
 }
 
 #[tokio::test]
