@@ -46,7 +46,7 @@ pub(crate) fn advice(request: &Request<'_>, dialect: Dialect) -> Option<String> 
     let sources = request.calls.iter().find(lacks_key)?.sources?;
     let places = [
         sources.argument.as_ref().map(|(at, _)| format!("the {} {at}", dialect.argument())),
-        sources.meta.as_ref().map(|name| format!("the member {name} of _meta")),
+        sources.meta.as_ref().map(|name| format!("the field {name} of _meta")),
         sources.header.as_ref().map(|header| header.asked()),
     ];
     let places = places.into_iter().flatten().collect::<Vec<_>>().join(" or ");

@@ -14,7 +14,7 @@ const IDS_BYTES_MAX: usize = 32 * 1024;
 
 /// Why a request cannot be read without doubt.
 pub(crate) const AMBIGUOUS: &str =
-    "A member of the request is repeated, or written in another letter case.";
+    "A field of the request is repeated, or written in another letter case.";
 
 /// One request, notification or response of the client.
 #[derive(Default)]
@@ -51,7 +51,7 @@ impl<'a> Request<'a> {
         let mut request = Self { calls: Vec::new(), is_batch: batch.is_some(), doubt: None };
         let members = batch.unwrap_or_else(|| root.into_iter().collect());
         if members.len() > BATCH_MAX {
-            request.doubt = Some("A batch may have at most 10000 members.");
+            request.doubt = Some("A batch may have at most 10000 messages.");
             return request;
         }
         for member in members {
@@ -77,7 +77,7 @@ impl<'a> Request<'a> {
     /// Checks that the ids can be stored, and repeated in an answer.
     pub(crate) fn check_size(&self) -> Result<(), &'static str> {
         if self.calls.len() > GUARDED_BATCH_MAX {
-            return Err("A batch with a guarded call may have at most 100 members.");
+            return Err("A batch with a guarded call may have at most 100 messages.");
         }
         let ids = self.calls.iter().flat_map(|call| [call.id, call.progress_token()]).flatten();
         match ids.map(|id| id.text.len()).sum::<usize>() > IDS_BYTES_MAX {

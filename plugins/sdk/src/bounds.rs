@@ -37,7 +37,7 @@ impl Bounds {
     pub fn apply(&self, decision: Decision, is_absent: impl Fn(&Part) -> bool) -> Decision {
         let Decision::Track(mut tracking) = decision else { return decision };
         if self.scope.iter().any(is_absent) {
-            return no_scope("what says whose key this is is missing");
+            return no_scope("the value that identifies the caller is missing");
         }
         tracking.scope.extend(self.scope.iter().cloned());
         tracking.retention_ms = self.retention_ms;

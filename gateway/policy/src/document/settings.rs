@@ -357,7 +357,7 @@ table! {
             default "0s";
             from "0s" to "1h";
         },
-        /// How long running requests may take after SIGTERM.
+        /// How long running requests may take once `drain.delay` has passed.
         "deadline" => deadline: Duration {
             default "30s";
             from "0s" to "1d";

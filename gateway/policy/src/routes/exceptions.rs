@@ -48,7 +48,7 @@ const OF_ROUTES: &[RouteRule] = &[
     Rule(
         exception(
             "only_forms = true",
-            "a request that is no form, or comes from a script, runs each time",
+            "a request that is not a form, or comes from a script, runs each time",
         ),
         |_, guard| guard.only_forms,
     ),
@@ -89,7 +89,7 @@ const OF_ROUTES: &[RouteRule] = &[
         |_, guard| matches!(guard.overlap, Overlap::Forget),
     ),
     Rule(
-        exception("settle.release", "a retry after a released 500, 502 or 504 runs again"),
+        exception("settle.release", "if it lists 500, 502 or 504, a retry after that status runs again"),
         |_, guard| {
             let mut statuses = FAILURE_AFTER_EXECUTION.into_iter();
             statuses.any(|status| guard.settle.meaning(status) == Meaning::Release)

@@ -242,7 +242,7 @@ async fn a_refusal_is_an_error_with_the_id_of_the_request() {
     let keyless = tool("1", "pay", "{}", "");
     let (_, body) = mcp.refusal(&keyless, 400, "key-missing").await.expect("written");
     let places =
-        "the argument /meta/idempotency-key or the member example.com/key of _meta or the header";
+        "the argument /meta/idempotency-key or the field example.com/key of _meta or the header";
     assert!(body.contains(places), "{body}");
     for unreadable in ["{", &book("1x")] {
         let (status, body) = mcp.refusal(unreadable, 400, "malformed-json").await.expect("written");
