@@ -63,8 +63,9 @@ upgrade-test: setup-upgrades build ## upgrade from each release and roll back; a
 	@tests/interop/upgrades/build.sh $(if $(RELEASE),--and-next $(RELEASE))
 	@$(BUILT)/upgrades test "$(KINDS)" $(RELEASE)
 
-bench: setup-bench build-release ## measure a release build beside nginx; one figure: make bench BENCH="--only P2"
-	@$(RELEASED)/bench $(BENCH)
+# Measures the binary of the packages, or that of `cargo install`: make bench INSTALLED=yes
+bench: setup-bench build-$(if $(INSTALLED),installed,release) ## measure a release build beside nginx; one figure: make bench BENCH="--only P2"
+	@$(RELEASED)/bench $(if $(INSTALLED),--installed) $(BENCH)
 
 help:
 	@awk -F ':.* ## ' '/^[a-z-]+:.* ## / { printf "make %-13s %s\n", $$1, $$2 }' Makefile
@@ -305,6 +306,11 @@ build-events:
 build-release: setup-bench
 	$(CARGO) build --release --locked --package oncegate-bench
 	@deploy/release.sh
+
+# The gateway as `cargo install` builds it, with baselines that are built in the same way, and what measures it.
+build-installed: setup-bench
+	$(CARGO) build --release --locked --package oncegate-bench
+	$(CARGO) build --release --locked --package oncegate --package oncegate-yardsticks
 
 setup-%:
 	@tests/setup.sh $*

@@ -16,6 +16,7 @@ mod contenders;
 mod defaults;
 mod fairness;
 mod gateway;
+mod goodput;
 mod growth;
 mod instructions;
 mod load;
@@ -55,10 +56,13 @@ use crate::trials::{LONG_TRIAL, TRIALS, Trial};
 #[derive(Parser)]
 #[command(about = "Measures the gateway beside others, and says which targets are met")]
 struct Arguments {
-    /// Targets to measure, such as P2,P3; without this and `--contenders`, all but P24. P26 needs
+    /// Targets to measure, such as P2,P3; without this and `--contenders`, all but P24. P26 and I4 need
     /// `ONCEGATE_BASELINE_BIN`.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
+    /// The gateway is the binary of `cargo install`: measures its targets, I1 to I4, and P28.
+    #[arg(long)]
+    installed: bool,
     /// How often each has its turn; figures are medians over them.
     #[arg(long, default_value_t = 15)]
     rounds: usize,
@@ -99,9 +103,12 @@ fn main() -> Result<()> {
     }
     let all = arguments.only.is_empty() && arguments.contenders.is_empty();
     let chosen = |target: &str| {
-        let is_default = target.starts_with('P')
-            && target != LONG_TRIAL
-            && (target != "P26" || gateway::baseline().is_ok());
+        let is_for_this_binary = match arguments.installed {
+            true => target.starts_with('I') || target == "P28",
+            false => target.starts_with('P') && target != LONG_TRIAL,
+        };
+        let lacks_baseline = matches!(target, "P26" | "I4") && gateway::baseline().is_err();
+        let is_default = is_for_this_binary && !lacks_baseline;
         all && is_default || arguments.only.iter().any(|only| only == target)
     };
     let ratios = || RATIOS.iter().filter(|ratio| chosen(ratio.target));
@@ -111,7 +118,10 @@ fn main() -> Result<()> {
     let others = if arguments.everybody { Contender::value_variants() } else { &[] };
     let besides = arguments.contenders.iter().chain(others).flat_map(|who| loads_of(*who));
     let bodies = OTHER_BODIES.into_iter().filter(|_| chosen("P25"));
-    for one in wanted.chain(besides).chain(bodies) {
+    // The README shows these beside the gateway's other figures.
+    let headline = [Series(Contender::Nginx, PASS), Series(Contender::Gateway, REPLAY)];
+    let headline = headline.into_iter().filter(|_| chosen("I2"));
+    for one in wanted.chain(besides).chain(bodies).chain(headline) {
         if !series.contains(&one) {
             series.push(one);
         }

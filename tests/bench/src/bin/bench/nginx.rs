@@ -66,16 +66,24 @@ fn upstream_with(location: &str, scratch: &Path) -> Result<Process> {
 
 /// Passes everything on over kept connections.
 pub(crate) fn proxy(upstream: SocketAddr, scratch: &Path) -> Result<Process> {
-    proxy_with("nginx", "", upstream, scratch)
+    proxy_with("nginx", "", "", upstream, scratch)
 }
 
 /// The same, but each piece of an answer is passed on as soon as it arrives.
 pub(crate) fn unbuffered_proxy(upstream: SocketAddr, scratch: &Path) -> Result<Process> {
-    proxy_with("nginx-unbuffered", "proxy_buffering off;\n", upstream, scratch)
+    proxy_with("nginx-unbuffered", "", "proxy_buffering off;\n", upstream, scratch)
 }
 
+/// The same as [`proxy`], but it refuses requests with 503 while 1,024 are running, as the gateway does.
+pub(crate) fn limited_proxy(upstream: SocketAddr, scratch: &Path) -> Result<Process> {
+    let zone = "limit_conn_zone $server_port zone=all:1m;\nlimit_conn_log_level info;\n";
+    proxy_with("nginx-limited", zone, "limit_conn all 1024;\n", upstream, scratch)
+}
+
+/// `http` has directives for the whole proxy, and `directives` those for its location.
 fn proxy_with(
     name: &str,
+    http: &str,
     directives: &str,
     upstream: SocketAddr,
     scratch: &Path,
@@ -84,7 +92,7 @@ fn proxy_with(
     let server = format!(
         "listen {address} reuseport backlog=4096;\nlocation / {{\n{PASS_ON}{directives}}}\n"
     );
-    let http = service(upstream);
+    let http = format!("{http}{}", service(upstream));
     start(
         name,
         address,

@@ -86,9 +86,11 @@ pub(crate) const MEDIUM_RAW: Load =
 pub(crate) const LARGE_RAW: Load =
     Load { name: "first, 256 KiB as bytes", body: "bytes", ..LARGE_FIRST };
 
-/// Rows of the table that have no target.
+pub(crate) const FORM_FIRST: Load = Load { name: "first, form", body: "form", ..FIRST };
+
+/// More rows for the table of P25.
 pub(crate) const OTHER_BODIES: [Series; 2] = [
-    Series(Contender::Gateway, Load { name: "first, form", body: "form", ..FIRST }),
+    Series(Contender::Gateway, FORM_FIRST),
     Series(
         Contender::GatewayHeavy,
         Load { name: "first, 256 KiB of chat", body: "chat", ..LARGE_FIRST },

@@ -11,7 +11,7 @@ use crate::contenders::Contender::{
 };
 use crate::rounds::{Round, Rounds};
 use crate::series::{
-    BY_PLUGIN, CONTESTED, FIRST, FIRST_CALM, FIRST_FULL, LARGE_FIRST, LARGE_RAW, Load,
+    BY_PLUGIN, CONTESTED, FIRST, FIRST_CALM, FIRST_FULL, FORM_FIRST, LARGE_FIRST, LARGE_RAW, Load,
     MEDIUM_FIRST, MEDIUM_RAW, PASS, PASS_CALM, RAW_FIRST, REPLAY, REPLAY_CALM, SLOW_FIRST, Series,
     THIRD_PARTY,
 };
@@ -208,6 +208,49 @@ pub(crate) const RATIOS: &[Ratio] = &[
                     / cpu(round, BaselineHeavy, &MEDIUM_FIRST)?,
             )
         },
+    },
+    // The targets for the binary of `cargo install`. `--installed` selects them.
+    Ratio {
+        target: "I1",
+        says: "passed through: CPU, to a minimal proxy",
+        limit: Limit::AtMost(1.3),
+        needs: &[Series(Gateway, PASS), Series(Hproxy, PASS)],
+        of: |round| Some(cpu(round, Gateway, &PASS)? / cpu(round, Hproxy, &PASS)?),
+    },
+    Ratio {
+        target: "I2",
+        says: "first execution: CPU, to a minimal gateway",
+        limit: Limit::AtMost(1.6),
+        needs: &[Series(Gateway, FIRST), Series(Gwfloor, FIRST)],
+        of: |round| Some(cpu(round, Gateway, &FIRST)? / cpu(round, Gwfloor, &FIRST)?),
+    },
+    Ratio {
+        target: "I3",
+        says: "first execution of a form of 1 KiB: CPU, to that of an order",
+        limit: Limit::AtMost(1.1),
+        needs: &[Series(Gateway, FORM_FIRST), Series(Gateway, FIRST)],
+        of: |round| Some(cpu(round, Gateway, &FORM_FIRST)? / cpu(round, Gateway, &FIRST)?),
+    },
+    Ratio {
+        target: "I4",
+        says: "passed through: CPU, to that of 0.5.0",
+        limit: Limit::AtMost(0.85),
+        needs: &[Series(Gateway, PASS), Series(Baseline, PASS)],
+        of: |round| Some(cpu(round, Gateway, &PASS)? / cpu(round, Baseline, &PASS)?),
+    },
+    Ratio {
+        target: "I4",
+        says: "first execution: CPU, to that of 0.5.0",
+        limit: Limit::AtMost(0.85),
+        needs: &[Series(Gateway, FIRST), Series(Baseline, FIRST)],
+        of: |round| Some(cpu(round, Gateway, &FIRST)? / cpu(round, Baseline, &FIRST)?),
+    },
+    Ratio {
+        target: "I4",
+        says: "replay: CPU, to that of 0.5.0",
+        limit: Limit::AtMost(0.85),
+        needs: &[Series(Gateway, REPLAY), Series(Baseline, REPLAY)],
+        of: |round| Some(cpu(round, Gateway, &REPLAY)? / cpu(round, Baseline, &REPLAY)?),
     },
     // How close `gwfloor`, without plugins, limits, logs or metrics, comes to the target of the same
     // number. Measured only on request.

@@ -6,8 +6,8 @@ use anyhow::Result;
 use oncegate_test_support::findings::Finding;
 
 use crate::{
-    bare, budget, capacity, compression, fairness, growth, memory, merging, postgres, shapes,
-    start, stores, streams, wire,
+    bare, budget, capacity, compression, fairness, goodput, growth, memory, merging, postgres,
+    shapes, start, stores, streams, wire,
 };
 
 pub(crate) struct Trial<'a> {
@@ -38,6 +38,7 @@ pub(crate) const TRIALS: &[(&str, Run)] = &[
     ("P12", fairness::beside_large_json),
     ("F12", fairness::beside_a_proxy),
     ("P9", merging::throughput),
+    ("P28", goodput::under_overload),
     ("P7", memory::idle_connections),
     ("P7", memory::many_keys),
     ("P8", growth::slopes),
