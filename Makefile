@@ -13,6 +13,10 @@ CHECKED := $(foreach check,debug-assertions overflow-checks,--config 'profile.de
 DOCS_PYTHON := deploy/site docs/tutorial tests/docs
 PACKAGES_PYTHON := deploy/packages tests/deploy/packages
 export PATH := $(CURDIR)/target/tools/bin:$(PATH)
+# The Kafka client uses the machine's OpenSSL, if its headers are installed. A build from source takes minutes.
+export OPENSSL_NO_VENDOR ?= $(shell pkg-config --exists openssl 2>/dev/null && echo 1 || echo 0)
+# Huge pages in the compiler's allocator save a tenth of its time.
+COMPILER_MEMORY := MALLOC_CONF=thp:always,narenas:1
 
 # No target is a file, although some have the name of a folder.
 .PHONY: $(shell grep -oE '^[a-z][a-z0-9-]*:' Makefile | tr -d :)
@@ -280,9 +284,10 @@ monitoring: build-tests
 swaps: setup-test build
 	ONCEGATE_SWAPS=$(or $(N),100) $(CARGO) test --locked --workspace --test gateway replaced_again -- --nocapture
 
-# One call, so that programs and tests compile in parallel.
+# The tests, and the binaries that they run. One call, so that they compile in parallel. Cargo adds the binaries of each
+# package that has integration tests.
 build-tests: setup-test
-	$(CARGO) build --locked --workspace --bins --tests
+	$(COMPILER_MEMORY) $(CARGO) build --locked --workspace --tests --bin oncegate --bin oncegate-events
 
 # The plugins that tests run or compare, so that no test spends its time limit on compiling them.
 build-guests: build-tests
@@ -292,9 +297,8 @@ build-guests: build-tests
 # The engine of the plugins stays unoptimised here, which saves a third of the first build. The built-in ones then
 # take some seconds to load. `make build` has an optimised engine, for plugins of your own and for tests. It
 # compiles our crates again, so here they get no debug assertions, and no data for debuggers or the next build.
-# Huge pages in the compiler's allocator save a tenth of its time.
 build-run:
-	MALLOC_CONF=thp:always,narenas:1 $(CARGO) build --locked --workspace --bin oncegate \
+	$(COMPILER_MEMORY) $(CARGO) build --locked --workspace --bin oncegate \
 	  $(foreach part,$(ENGINE) libmimalloc-sys,--config profile.dev.package.$(part).opt-level=0) \
 	  $(foreach option,debug debug-assertions incremental,--config profile.dev.$(option)=false)
 

@@ -23,6 +23,9 @@ publish() { # target directory, programs…
   for program in "${@:2}"; do install -D "$1/$musl/dist/$program" "$target/release/$program"; done
 }
 
+# A static binary needs an OpenSSL that is built for musl, not the machine's.
+export OPENSSL_NO_VENDOR=0
+
 events() {
   # librdkafka's `configure` ignores Cargo's target and takes its compiler from CC.
   CC=musl-gcc HOST_CC=cc cargo build "${for_release[@]}" --package oncegate-events --package oncegate-events-yardstick

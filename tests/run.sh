@@ -1,13 +1,16 @@
 #!/usr/bin/env bash
-# Runs tests with cargo-nextest: `run.sh [ARGUMENTS OF NEXTEST]`. It adds three things:
+# Runs tests with cargo-nextest: `run.sh [ARGUMENTS OF NEXTEST]`. It adds four things:
 # - `--test NAME` selects a module of tests, or a name in former-programs.txt, as well as a test program;
 # - tests that this machine cannot run are skipped;
+# - temporary files are kept in memory, unless TMPDIR is set;
 # - the last line is `tests: N passed, N failed`.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 PATH=$PWD/target/tools/bin:$PATH
 # The same inputs in every run, so that a failure can be repeated. `make fuzz` tries new ones.
 export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-1}
+# As in the Makefile. With another value, cargo would build the Kafka client again.
+export OPENSSL_NO_VENDOR=${OPENSSL_NO_VENDOR:-$(pkg-config --exists openssl 2>/dev/null && echo 1 || echo 0)}
 # Most tests wait for another process, so more of them run than there are processors.
 export NEXTEST_TEST_THREADS=${NEXTEST_TEST_THREADS:-$((${ONCEGATE_TESTS_AT_ONCE:-3} * $(nproc)))}
 
@@ -37,8 +40,21 @@ while [ $# -gt 0 ]; do
 done
 
 filter="(${filter:-all()})"
-scratch=$(mktemp -d)
-trap 'rm -r "$scratch"' EXIT
+
+# The tests create thousands of stores, and each of them syncs its files. They kill processes, but cut no power, so they
+# need no disk. A container's /dev/shm is usually too small, and runs no programs.
+has_room_in_memory() {
+  local kib_min=$((4 << 20))
+  [ -w /dev/shm ] && [ "$(df --output=avail -k /dev/shm | tail -n 1)" -ge $kib_min ] &&
+    [[ $(findmnt --noheadings --output OPTIONS /dev/shm) != *noexec* ]]
+}
+if [ -z "${TMPDIR:-}" ] && has_room_in_memory; then TMPDIR=/dev/shm; fi
+scratch=$(mktemp -d --tmpdir="${TMPDIR:-/tmp}")
+trap 'rm -rf "$scratch"' EXIT
+# PostgreSQL and nginx run as other users.
+chmod 1777 "$scratch"
+export TMPDIR=$scratch
+
 if ! { mount -t tmpfs none "$scratch" && umount "$scratch"; } 2>/dev/null; then
   echo "tests: those in the module needs_mount are skipped, because this machine refuses mount" >&2
   filter+=" - test(needs_mount::)"

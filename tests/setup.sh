@@ -49,7 +49,8 @@ lua=/usr/lib/nginx/modules/ngx_http_lua_module.so:libnginx-mod-http-lua
 postgres='/usr/lib/postgresql/*/bin/initdb:postgresql'
 servers=("$nginx" apache2:apache2-bin haproxy "$node")
 bench=(redis-server "$nginx" "$lua" /usr/share/lua/5.1/nginx/{redis.lua:lua-nginx-redis,sha256.lua:lua-nginx-string})
-peers=("${bench[@]}" pkg-config /usr/include/openssl/ssl.h:libssl-dev python3-venv)
+openssl=(pkg-config /usr/include/openssl/ssl.h:libssl-dev)
+peers=("${bench[@]}" "${openssl[@]}" python3-venv)
 needed=(cc:build-essential)
 for purpose; do
   case $purpose in
@@ -59,10 +60,10 @@ for purpose; do
     docs-test) needed+=(python3-venv curl openssl redis-server sqlite3 "$node" npm) ;;
     test)
       needed+=(redis-server curl "$nginx" xz:xz-utils)
-      needed+=("$postgres" /usr/sbin/pgbouncer:pgbouncer)
+      needed+=("$postgres" /usr/sbin/pgbouncer:pgbouncer "${openssl[@]}")
       ;;
     api) needed+=(git python3) ;;
-    openssl) needed+=(pkg-config /usr/include/openssl/ssl.h:libssl-dev) ;;
+    openssl) needed+=("${openssl[@]}") ;;
     edge) needed+=("${servers[@]}") ;;
     neighbours-quick) needed+=(redis-server curl "${servers[@]}") ;;
     neighbours)
