@@ -18,16 +18,16 @@ typedef uint8_t oncegate_plugin_body_body_error_t;
 
 // `configure` did not declare `needs.body`.
 #define ONCEGATE_PLUGIN_BODY_BODY_ERROR_NOT_BUFFERED 0
-// Nested too deeply to be read, or the answer is over 64 KiB.
+// The value is nested too deeply to be read, or the result is over 64 KiB.
 #define ONCEGATE_PLUGIN_BODY_BODY_ERROR_TOO_LARGE 1
 // Not JSON text, or not UTF-8.
 #define ONCEGATE_PLUGIN_BODY_BODY_ERROR_NOT_JSON 2
-// One object has the same member twice: which one counts is anybody's guess.
+// An object has the same field twice, so its value is ambiguous.
 #define ONCEGATE_PLUGIN_BODY_BODY_ERROR_DUPLICATE_NAME 3
 // Not a JSON pointer (RFC 6901).
 #define ONCEGATE_PLUGIN_BODY_BODY_ERROR_BAD_POINTER 4
-// Neither a URL-encoded form nor a multipart form, or one that cannot be taken apart. With
-// the manifest attribute `body` = `message`: not exactly one message.
+// The body is not a valid URL-encoded or multipart form. If the manifest attribute `body` is
+// `message`, this error means that the body is not exactly one message.
 #define ONCEGATE_PLUGIN_BODY_BODY_ERROR_NOT_FORM 5
 
 typedef struct {
@@ -170,9 +170,9 @@ typedef struct {
   answers_string_t f1;
 } answers_tuple2_string_string_t;
 
-// One ingredient of a key, a scope or a fingerprint. The gateway finds its value, frames it
-// (what it is, whether it is there, its length, its bytes) and hashes the whole list, so
-// values never have to be joined by hand and bodies never enter the plugin.
+// One input to a key, a scope or a fingerprint. The gateway looks up the value of each part, and
+// hashes the whole list. The hash covers each part's kind, presence, length and bytes. So the
+// plugin does not have to concatenate values, and the body is never copied into it.
 typedef struct oncegate_plugin_types_part_t {
   uint8_t tag;
   union {
@@ -189,7 +189,7 @@ typedef struct oncegate_plugin_types_part_t {
   } val;
 } oncegate_plugin_types_part_t;
 
-// A constant, or something the plugin worked out.
+// A constant, or a value that the plugin computed.
 #define ONCEGATE_PLUGIN_TYPES_PART_TEXT 0
 #define ONCEGATE_PLUGIN_TYPES_PART_BYTES 1
 #define ONCEGATE_PLUGIN_TYPES_PART_METHOD 2
@@ -205,10 +205,10 @@ typedef struct oncegate_plugin_types_part_t {
 #define ONCEGATE_PLUGIN_TYPES_PART_HEADER 9
 // Type and subtype of `Content-Type`, in lower case, without parameters.
 #define ONCEGATE_PLUGIN_TYPES_PART_MEDIA_TYPE 10
-// Everything from here on needs `needs.body`.
+// This part and all following ones need `needs.body`.
 #define ONCEGATE_PLUGIN_TYPES_PART_BODY_BYTES 11
-// The body as canonical JSON. A body that is not JSON counts as its bytes, and never
-// equals one that is.
+// The body as canonical JSON. If the body is not JSON, its raw bytes are used instead, and it
+// never equals a JSON body.
 #define ONCEGATE_PLUGIN_TYPES_PART_BODY_JSON 12
 // The value at a JSON pointer in the body.
 #define ONCEGATE_PLUGIN_TYPES_PART_JSON_POINTER 13
@@ -216,14 +216,16 @@ typedef struct oncegate_plugin_types_part_t {
 #define ONCEGATE_PLUGIN_TYPES_PART_JSON_WITHOUT 14
 // The parts of a multipart form, whatever the boundary between them.
 #define ONCEGATE_PLUGIN_TYPES_PART_BODY_MULTIPART 15
-// Every value of this field of a form, URL-encoded or multipart, in order. A body that is no
-// form counts as its bytes, so that two broken forms are never alike for want of a field.
+// Every value of this field of a form, URL-encoded or multipart, in order. If the body is not
+// a valid form, its raw bytes are used instead, so that two different invalid forms never
+// count as equal.
 #define ONCEGATE_PLUGIN_TYPES_PART_FORM_FIELD 16
-// The whole form without these fields: names and values, in order, whatever the boundary.
-// A body that is no form counts as its bytes, and never equals one that is.
+// The whole form without these fields: names and values, in order, whatever the boundary. If
+// the body is not a valid form, its raw bytes are used instead, and it never equals a valid
+// form.
 #define ONCEGATE_PLUGIN_TYPES_PART_FORM_WITHOUT 17
-// Room to grow inside 1.x: kind and argument. A kind that the gateway does not know is an
-// error, never ignored. Since 1.1:
+// An extension point for 1.x, given as a kind and an argument. A kind that the gateway does
+// not know is an error, never ignored. Since 1.1:
 // 
 // - `json-set`: the list at a JSON pointer, whatever the order of its elements. The argument
 //   `["/lines","/sku"]` looks only at the value `/sku` of each element.
@@ -246,7 +248,8 @@ typedef struct oncegate_plugin_types_key_source_t {
 
 // The client's own key: 1 to 255 bytes of printable ASCII.
 #define ONCEGATE_PLUGIN_TYPES_KEY_SOURCE_CLIENT 0
-// A key made from these parts. An empty list is an error: it would be one key for all.
+// A key made from these parts. An empty list is an error, because all requests would get the
+// same key.
 #define ONCEGATE_PLUGIN_TYPES_KEY_SOURCE_DERIVED 1
 
 typedef struct {
@@ -261,17 +264,19 @@ typedef struct {
 
 typedef struct oncegate_plugin_types_tracking_t {
   oncegate_plugin_types_key_source_t   key;
-  // What must be equal when the key is seen again. Empty: the route decides.
+  // The parts that must be equal when the key is used again. If the list is empty, the route's
+  // fingerprint applies.
   oncegate_plugin_types_list_part_t   fingerprint;
-  // Narrows whose key it is, within the scope of the route. Empty: that scope as it is.
+  // Parts that divide the route's scope further. If the list is empty, the route's scope applies
+  // unchanged.
   oncegate_plugin_types_list_part_t   scope;
-  // How long the finished record should be kept; the route's bounds win.
+  // How long the finished record should be kept. The route's limits take precedence.
   answers_option_u64_t   retention_ms;
-  // Room to grow inside 1.x; also copied to logs and traces.
+  // Reserved for extensions within 1.x. These values are also copied to logs and traces.
   answers_list_tuple2_string_string_t   attributes;
 } oncegate_plugin_types_tracking_t;
 
-// An answer to the client in the gateway's own words.
+// A refusal, which the gateway sends to the client in its own error format.
 typedef struct oncegate_plugin_types_refusal_t {
   // 400 to 499.
   uint16_t   status;
@@ -279,7 +284,7 @@ typedef struct oncegate_plugin_types_refusal_t {
   answers_string_t   code;
   // One printable sentence for a person, at most 512 bytes. Do not repeat the key.
   answers_string_t   detail;
-  // Room to grow inside 1.x.
+  // Reserved for extensions within 1.x.
   answers_list_tuple2_string_string_t   attributes;
 } oncegate_plugin_types_refusal_t;
 
@@ -292,16 +297,16 @@ typedef struct oncegate_plugin_types_decision_t {
   } val;
 } oncegate_plugin_types_decision_t;
 
-// Here is a key: run this operation once.
+// The request has a key, and its operation must run only once.
 #define ONCEGATE_PLUGIN_TYPES_DECISION_TRACK 0
-// No key here; the route asks its next plugin.
+// This plugin found no key. The route calls its next plugin.
 #define ONCEGATE_PLUGIN_TYPES_DECISION_PASS 1
-// Forward without protection, for this reason. Counted.
+// Forward the request without protection, for the given reason. It is counted in the metrics.
 #define ONCEGATE_PLUGIN_TYPES_DECISION_BYPASS 2
-// Answer the client now; nothing is forwarded.
+// Refuse the request. Nothing is forwarded to the upstream.
 #define ONCEGATE_PLUGIN_TYPES_DECISION_REJECT 3
 
-// What a plugin looks at beyond the head of the request.
+// What a plugin needs in addition to the request line and headers.
 typedef uint8_t oncegate_plugin_types_needs_t;
 
 #define ONCEGATE_PLUGIN_TYPES_NEEDS_BODY (1 << 0)
@@ -311,7 +316,7 @@ typedef struct oncegate_plugin_types_manifest_t {
   answers_string_t   name;
   answers_string_t   version;
   oncegate_plugin_types_needs_t   needs;
-  // Room to grow inside 1.x.
+  // Reserved for extensions within 1.x.
   answers_list_tuple2_string_string_t   attributes;
 } oncegate_plugin_types_manifest_t;
 
@@ -321,25 +326,25 @@ typedef struct oncegate_plugin_types_problem_t {
   answers_string_t   message;
 } oncegate_plugin_types_problem_t;
 
-// What an answer says about the operation.
+// What a response says about the operation.
 typedef uint8_t oncegate_plugin_types_meaning_t;
 
-// It was done, and this is its answer: kept, and replayed to whoever asks again.
+// The operation was executed. Its response is stored, and replayed to every retry.
 #define ONCEGATE_PLUGIN_TYPES_MEANING_STORE 0
-// It was not done, and will not be: the key is free again, and a retry runs. The gateway
-// does not believe it of a success (2xx), or of a redirect other than 307 and 308.
+// The operation was not executed, and will not be. The key is freed, so a retry runs. The
+// gateway does not accept this for a success (2xx), or for a redirect other than 307 and 308.
 #define ONCEGATE_PLUGIN_TYPES_MEANING_RELEASE 1
-// Nobody can tell.
+// It is not known whether the operation was executed.
 #define ONCEGATE_PLUGIN_TYPES_MEANING_UNKNOWN 2
 
 typedef struct oncegate_plugin_types_settlement_t {
   oncegate_plugin_types_meaning_t   meaning;
-  // Whether the answer itself is kept. If not, a retry is told that the operation is done,
-  // and not what it answered.
+  // Whether the response itself is stored. If not, a retry is told that the operation is done,
+  // but does not get the original response.
   bool   keep;
-  // How long the finished record should be kept; the route's bounds win.
+  // How long the finished record should be kept. The route's limits take precedence.
   answers_option_u64_t   retention_ms;
-  // Room to grow inside 1.x; also copied to logs and traces.
+  // Reserved for extensions within 1.x. These values are also copied to logs and traces.
   answers_list_tuple2_string_string_t   attributes;
 } oncegate_plugin_types_settlement_t;
 
@@ -347,21 +352,21 @@ typedef struct oncegate_plugin_types_settlement_t {
 typedef struct oncegate_plugin_types_question_t {
   answers_string_t   operation;
   answers_string_t   key;
-  // The value of the header that says whose key it is, where the route has one.
+  // The value of the route's scope header, which identifies the caller, if the route has one.
   answers_option_string_t   scope;
-  // The number of the reservation, which grows with every one that is given for the key.
+  // The number of the reservation. It increases each time the key is reserved.
   uint64_t   fence;
 } oncegate_plugin_types_question_t;
 
-// A request that asks the upstream what became of a key. The gateway sends it; headers that
-// carry credentials are the policy's business.
+// A request that asks the upstream what became of a key. The gateway sends it. Set headers that
+// carry credentials in the policy, not here.
 typedef struct oncegate_plugin_types_probe_request_t {
   // `GET` or `HEAD`.
   answers_string_t   method;
   // Path and query, percent-encoded: `/v1/payments?key=a%20b`.
   answers_string_t   path;
   answers_list_tuple2_string_string_t   headers;
-  // Room to grow inside 1.x.
+  // Reserved for extensions within 1.x.
   answers_list_tuple2_string_string_t   attributes;
 } oncegate_plugin_types_probe_request_t;
 
@@ -446,10 +451,10 @@ typedef struct {
 extern bool oncegate_plugin_body_size(uint64_t *ret, oncegate_plugin_body_body_error_t *err);
 // The first `Content-Type` line, when it is UTF-8.
 extern bool oncegate_plugin_body_content_type(answers_string_t *ret);
-// SHA-256 of the bytes: 32 bytes. Cheap, the gateway computes it once.
+// SHA-256 of the bytes: 32 bytes. This is cheap, because the gateway computes it only once.
 extern bool oncegate_plugin_body_sha256(answers_list_u8_t *ret, oncegate_plugin_body_body_error_t *err);
-// The whole body. It counts against the plugin's memory limit. Prefer parts where they are
-// enough: they cost the same for a body of any size. Since 1.3.
+// The whole body. It counts against the plugin's memory limit. Where possible, return a `part`
+// instead, which costs the same for a body of any size. Since 1.3.
 extern bool oncegate_plugin_body_read_all(answers_list_u8_t *ret, oncegate_plugin_body_body_error_t *err);
 // One piece of the body, from `offset`: at most `len` bytes, and never more than 64 KiB,
 // whatever `len` says. To get the whole body, call `read-all`.
@@ -462,8 +467,8 @@ extern bool oncegate_plugin_body_json_sha256(answers_list_u8_t *ret, oncegate_pl
 // Names of the fields of a form (`application/x-www-form-urlencoded` or
 // `multipart/form-data`): decoded, sorted, each once.
 extern bool oncegate_plugin_body_form_names(answers_list_string_t *ret, oncegate_plugin_body_body_error_t *err);
-// Every value of one field of a form, decoded, in order of appearance: at most 64 KiB
-// together. Of a file that was sent with a multipart form: its content.
+// Every value of one field of a form, decoded, in order of appearance: at most 64 KiB together.
+// For a file in a multipart form, the value is the file's content.
 extern bool oncegate_plugin_body_form_field(answers_string_t *name, answers_list_list_u8_t *ret, oncegate_plugin_body_body_error_t *err);
 
 // Imported Functions from `oncegate:plugin/answer@1.0.0`
@@ -475,8 +480,8 @@ extern void oncegate_plugin_answer_header_names(answers_list_string_t *ret);
 extern bool oncegate_plugin_answer_header(answers_string_t *name, answers_string_t *ret);
 // Every line of this header, in order, byte for byte.
 extern void oncegate_plugin_answer_header_values(answers_string_t *name, answers_list_list_u8_t *ret);
-// Length of the body in bytes. This and the next functions answer `not-buffered` when the
-// body is larger than the gateway keeps.
+// Length of the body in bytes. This function and the following ones return `not-buffered` when
+// the body is larger than the gateway keeps.
 extern bool oncegate_plugin_answer_size(uint64_t *ret, oncegate_plugin_answer_body_error_t *err);
 // SHA-256 of the body: 32 bytes.
 extern bool oncegate_plugin_answer_sha256(answers_list_u8_t *ret, oncegate_plugin_answer_body_error_t *err);
@@ -509,27 +514,27 @@ extern bool oncegate_plugin_request_query(answers_string_t *ret);
 extern void oncegate_plugin_request_query_param(answers_string_t *name, answers_list_string_t *ret);
 // Header names: lower case, sorted, each once.
 extern void oncegate_plugin_request_header_names(answers_list_string_t *ret);
-// The first line of this header, when there is one and it is UTF-8. A convenience for
-// headers that do not matter: whoever decides on *the* value of a header must see repeated
-// lines and odd bytes, and asks `header-values`.
+// The first line of this header, when there is one and it is UTF-8. Use this only for headers
+// that do not affect the key. Otherwise use `header-values`, which also shows repeated lines and
+// bytes that are not UTF-8.
 extern bool oncegate_plugin_request_header(answers_string_t *name, answers_string_t *ret);
 // Every line of this header, in order, byte for byte.
 extern void oncegate_plugin_request_header_values(answers_string_t *name, answers_list_list_u8_t *ret);
-// Whom the gateway authenticated, if anyone. Traps unless `configure` declared
+// The caller that the gateway authenticated, if any. Traps unless `configure` declared
 // `needs.principal`.
 extern bool oncegate_plugin_request_principal(answers_string_t *ret);
 
 // Imported Functions from `oncegate:plugin/tools@1.0.0`
 // 32 bytes.
 extern void oncegate_plugin_tools_sha256(answers_list_u8_t *data, answers_list_u8_t *ret);
-// HMAC with a secret of the gateway, by name: 32 bytes. The secret itself stays outside.
+// HMAC with a secret of the gateway, by name: 32 bytes. The plugin never sees the secret itself.
 extern bool oncegate_plugin_tools_hmac_sha256(answers_string_t *secret, answers_list_u8_t *data, answers_list_u8_t *ret, answers_string_t *err);
-// The same value always in the same bytes.
+// Converts JSON to its canonical form, in which equal values always have the same bytes.
 extern bool oncegate_plugin_tools_canonical_json(answers_string_t *json, answers_string_t *ret, answers_string_t *err);
 // The value at a JSON pointer as canonical text; `none` when nothing is there.
 extern bool oncegate_plugin_tools_json_pointer(answers_string_t *json, answers_string_t *pointer, answers_option_string_t *ret, answers_string_t *err);
-// Groups of the first match (0 is the whole match), or `none`. Linear in the length of the
-// text: no look-around, no back-references.
+// Groups of the first match (0 is the whole match), or `none`. Matching takes time linear in the
+// length of the text, so look-around and back-references are not supported.
 extern bool oncegate_plugin_tools_regex_captures(answers_string_t *pattern, answers_string_t *text, answers_option_list_option_string_t *ret, answers_string_t *err);
 // Lower-case hexadecimal digits.
 extern void oncegate_plugin_tools_hex(answers_list_u8_t *data, answers_string_t *ret);

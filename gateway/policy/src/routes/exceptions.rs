@@ -89,7 +89,10 @@ const OF_ROUTES: &[RouteRule] = &[
         |_, guard| matches!(guard.overlap, Overlap::Forget),
     ),
     Rule(
-        exception("settle.release", "if it lists 500, 502 or 504, a retry after that status runs again"),
+        exception(
+            "settle.release",
+            "if it lists 500, 502 or 504, a retry after that status runs again",
+        ),
         |_, guard| {
             let mut statuses = FAILURE_AFTER_EXECUTION.into_iter();
             statuses.any(|status| guard.settle.meaning(status) == Meaning::Release)

@@ -15,16 +15,16 @@ import (
 const (
 	// `configure` did not declare `needs.body`.
 	BodyErrorNotBuffered uint8 = 0
-	// Nested too deeply to be read, or the answer is over 64 KiB.
+	// The value is nested too deeply to be read, or the result is over 64 KiB.
 	BodyErrorTooLarge uint8 = 1
 	// Not JSON text, or not UTF-8.
 	BodyErrorNotJson uint8 = 2
-	// One object has the same member twice: which one counts is anybody's guess.
+	// An object has the same field twice, so its value is ambiguous.
 	BodyErrorDuplicateName uint8 = 3
 	// Not a JSON pointer (RFC 6901).
 	BodyErrorBadPointer uint8 = 4
-	// Neither a URL-encoded form nor a multipart form, or one that cannot be taken apart. With
-	// the manifest attribute `body` = `message`: not exactly one message.
+	// The body is not a valid URL-encoded or multipart form. If the manifest attribute `body` is
+	// `message`, this error means that the body is not exactly one message.
 	BodyErrorNotForm uint8 = 5
 )
 

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// A constant, or something the plugin worked out.
+	// A constant, or a value that the plugin computed.
 	PartText   uint8 = 0
 	PartBytes  uint8 = 1
 	PartMethod uint8 = 2
@@ -26,10 +26,10 @@ const (
 	PartHeader uint8 = 9
 	// Type and subtype of `Content-Type`, in lower case, without parameters.
 	PartMediaType uint8 = 10
-	// Everything from here on needs `needs.body`.
+	// This part and all following ones need `needs.body`.
 	PartBodyBytes uint8 = 11
-	// The body as canonical JSON. A body that is not JSON counts as its bytes, and never
-	// equals one that is.
+	// The body as canonical JSON. If the body is not JSON, its raw bytes are used instead, and it
+	// never equals a JSON body.
 	PartBodyJson uint8 = 12
 	// The value at a JSON pointer in the body.
 	PartJsonPointer uint8 = 13
@@ -37,14 +37,16 @@ const (
 	PartJsonWithout uint8 = 14
 	// The parts of a multipart form, whatever the boundary between them.
 	PartBodyMultipart uint8 = 15
-	// Every value of this field of a form, URL-encoded or multipart, in order. A body that is no
-	// form counts as its bytes, so that two broken forms are never alike for want of a field.
+	// Every value of this field of a form, URL-encoded or multipart, in order. If the body is not
+	// a valid form, its raw bytes are used instead, so that two different invalid forms never
+	// count as equal.
 	PartFormField uint8 = 16
-	// The whole form without these fields: names and values, in order, whatever the boundary.
-	// A body that is no form counts as its bytes, and never equals one that is.
+	// The whole form without these fields: names and values, in order, whatever the boundary. If
+	// the body is not a valid form, its raw bytes are used instead, and it never equals a valid
+	// form.
 	PartFormWithout uint8 = 17
-	// Room to grow inside 1.x: kind and argument. A kind that the gateway does not know is an
-	// error, never ignored. Since 1.1:
+	// An extension point for 1.x, given as a kind and an argument. A kind that the gateway does
+	// not know is an error, never ignored. Since 1.1:
 	//
 	//   - `json-set`: the list at a JSON pointer, whatever the order of its elements. The argument
 	//     `["/lines","/sku"]` looks only at the value `/sku` of each element.
@@ -53,9 +55,9 @@ const (
 	PartOther uint8 = 18
 )
 
-// One ingredient of a key, a scope or a fingerprint. The gateway finds its value, frames it
-// (what it is, whether it is there, its length, its bytes) and hashes the whole list, so
-// values never have to be joined by hand and bodies never enter the plugin.
+// One input to a key, a scope or a fingerprint. The gateway looks up the value of each part, and
+// hashes the whole list. The hash covers each part's kind, presence, length and bytes. So the
+// plugin does not have to concatenate values, and the body is never copied into it.
 type Part struct {
 	tag   uint8
 	value any
@@ -187,7 +189,8 @@ func MakePartOther(value witTypes.Tuple2[string, string]) Part {
 const (
 	// The client's own key: 1 to 255 bytes of printable ASCII.
 	KeySourceClient uint8 = 0
-	// A key made from these parts. An empty list is an error: it would be one key for all.
+	// A key made from these parts. An empty list is an error, because all requests would get the
+	// same key.
 	KeySourceDerived uint8 = 1
 )
 
@@ -222,17 +225,19 @@ func MakeKeySourceDerived(value []Part) KeySource {
 
 type Tracking struct {
 	Key KeySource
-	// What must be equal when the key is seen again. Empty: the route decides.
+	// The parts that must be equal when the key is used again. If the list is empty, the route's
+	// fingerprint applies.
 	Fingerprint []Part
-	// Narrows whose key it is, within the scope of the route. Empty: that scope as it is.
+	// Parts that divide the route's scope further. If the list is empty, the route's scope applies
+	// unchanged.
 	Scope []Part
-	// How long the finished record should be kept; the route's bounds win.
+	// How long the finished record should be kept. The route's limits take precedence.
 	RetentionMs witTypes.Option[uint64]
-	// Room to grow inside 1.x; also copied to logs and traces.
+	// Reserved for extensions within 1.x. These values are also copied to logs and traces.
 	Attributes []witTypes.Tuple2[string, string]
 }
 
-// An answer to the client in the gateway's own words.
+// A refusal, which the gateway sends to the client in its own error format.
 type Refusal struct {
 	// 400 to 499.
 	Status uint16
@@ -240,18 +245,18 @@ type Refusal struct {
 	Code string
 	// One printable sentence for a person, at most 512 bytes. Do not repeat the key.
 	Detail string
-	// Room to grow inside 1.x.
+	// Reserved for extensions within 1.x.
 	Attributes []witTypes.Tuple2[string, string]
 }
 
 const (
-	// Here is a key: run this operation once.
+	// The request has a key, and its operation must run only once.
 	DecisionTrack uint8 = 0
-	// No key here; the route asks its next plugin.
+	// This plugin found no key. The route calls its next plugin.
 	DecisionPass uint8 = 1
-	// Forward without protection, for this reason. Counted.
+	// Forward the request without protection, for the given reason. It is counted in the metrics.
 	DecisionBypass uint8 = 2
-	// Answer the client now; nothing is forwarded.
+	// Refuse the request. Nothing is forwarded to the upstream.
 	DecisionReject uint8 = 3
 )
 
@@ -301,14 +306,14 @@ const (
 	NeedsPrincipal uint8 = 1 << 1
 )
 
-// What a plugin looks at beyond the head of the request.
+// What a plugin needs in addition to the request line and headers.
 type Needs = uint8
 
 type Manifest struct {
 	Name    string
 	Version string
 	Needs   Needs
-	// Room to grow inside 1.x.
+	// Reserved for extensions within 1.x.
 	Attributes []witTypes.Tuple2[string, string]
 }
 
@@ -319,26 +324,26 @@ type Problem struct {
 }
 
 const (
-	// It was done, and this is its answer: kept, and replayed to whoever asks again.
+	// The operation was executed. Its response is stored, and replayed to every retry.
 	MeaningStore uint8 = 0
-	// It was not done, and will not be: the key is free again, and a retry runs. The gateway
-	// does not believe it of a success (2xx), or of a redirect other than 307 and 308.
+	// The operation was not executed, and will not be. The key is freed, so a retry runs. The
+	// gateway does not accept this for a success (2xx), or for a redirect other than 307 and 308.
 	MeaningRelease uint8 = 1
-	// Nobody can tell.
+	// It is not known whether the operation was executed.
 	MeaningUnknown uint8 = 2
 )
 
-// What an answer says about the operation.
+// What a response says about the operation.
 type Meaning = uint8
 
 type Settlement struct {
 	Meaning Meaning
-	// Whether the answer itself is kept. If not, a retry is told that the operation is done,
-	// and not what it answered.
+	// Whether the response itself is stored. If not, a retry is told that the operation is done,
+	// but does not get the original response.
 	Keep bool
-	// How long the finished record should be kept; the route's bounds win.
+	// How long the finished record should be kept. The route's limits take precedence.
 	RetentionMs witTypes.Option[uint64]
-	// Room to grow inside 1.x; also copied to logs and traces.
+	// Reserved for extensions within 1.x. These values are also copied to logs and traces.
 	Attributes []witTypes.Tuple2[string, string]
 }
 
@@ -346,21 +351,21 @@ type Settlement struct {
 type Question struct {
 	Operation string
 	Key       string
-	// The value of the header that says whose key it is, where the route has one.
+	// The value of the route's scope header, which identifies the caller, if the route has one.
 	Scope witTypes.Option[string]
-	// The number of the reservation, which grows with every one that is given for the key.
+	// The number of the reservation. It increases each time the key is reserved.
 	Fence uint64
 }
 
-// A request that asks the upstream what became of a key. The gateway sends it; headers that
-// carry credentials are the policy's business.
+// A request that asks the upstream what became of a key. The gateway sends it. Set headers that
+// carry credentials in the policy, not here.
 type ProbeRequest struct {
 	// `GET` or `HEAD`.
 	Method string
 	// Path and query, percent-encoded: `/v1/payments?key=a%20b`.
 	Path    string
 	Headers []witTypes.Tuple2[string, string]
-	// Room to grow inside 1.x.
+	// Reserved for extensions within 1.x.
 	Attributes []witTypes.Tuple2[string, string]
 }
 
