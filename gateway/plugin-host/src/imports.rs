@@ -93,6 +93,7 @@ impl HostState {
             environment,
             memory: MemoryLimiter {
                 bytes: 0,
+                has_grown: false,
                 max: limits.memory_bytes,
                 elements: 0,
                 elements_max: limits.table_elements,
@@ -256,6 +257,8 @@ impl Drop for HostState {
 /// name the cause.
 pub(crate) struct MemoryLimiter {
     pub(crate) bytes: usize,
+    /// Whether a memory has grown beyond its initial size.
+    pub(crate) has_grown: bool,
     max: usize,
     /// Elements of all tables.
     elements: usize,
@@ -276,6 +279,7 @@ impl ResourceLimiter for MemoryLimiter {
             return Ok(false);
         }
         self.bytes = bytes;
+        self.has_grown |= current > 0;
         Ok(true)
     }
 
@@ -880,8 +884,14 @@ mod tests {
 
     #[test]
     fn memory_is_counted_over_all_memories() {
-        let mut memory =
-            MemoryLimiter { bytes: 0, max: 100, elements: 0, elements_max: 0, denied: false };
+        let mut memory = MemoryLimiter {
+            bytes: 0,
+            has_grown: false,
+            max: 100,
+            elements: 0,
+            elements_max: 0,
+            denied: false,
+        };
         let mut grow = |current, desired| {
             let allowed = memory.memory_growing(current, desired, None).expect("an answer");
             (allowed, memory.denied)

@@ -73,6 +73,11 @@ impl Instance {
         }
     }
 
+    /// Whether the guest has needed more memory than it started with.
+    pub(crate) fn has_allocated(&self) -> bool {
+        self.store.data().memory.has_grown
+    }
+
     /// Calls `derive`, which finds the key of a request.
     pub(crate) async fn derive(
         &mut self,

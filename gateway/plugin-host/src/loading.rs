@@ -78,6 +78,7 @@ impl Loader {
             environment: &self.environment,
             compiled: &compiled,
             manifest: &manifest,
+            component_bytes: source.bytes.len(),
         };
         let snapshot = match source.reuse {
             0 | 1 if compiled.is_instrumented => {

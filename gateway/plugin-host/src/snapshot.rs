@@ -11,9 +11,13 @@
 //!
 //! Components that `snapshot_check` rejects run `configure` each time. So do those with WASI: their
 //! memory would refer to streams that the next instance does not have.
+//!
+//! A snapshot is compiled like its original, which adds up to half to the time of loading. The
+//! toolchains for Python and JavaScript have already initialised their interpreter in the
+//! component. Without settings, a snapshot makes such a plugin no faster, so it gets none.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use wasmtime_wizer::ComponentInstanceState;
 
@@ -31,6 +35,13 @@ use crate::source::{ContentDigest, Origin, Wasi};
 const SNAPSHOTS_MAX: usize = 4;
 /// For instantiation and `configure` together.
 const QUICK_CONFIGURE: Duration = Duration::from_millis(2);
+/// A smaller component compiles so quickly that it always gets a snapshot.
+const LARGE_BYTES: usize = 1 << 20;
+/// For a `configure` that does no work. An interpreter needs up to a millisecond for the page faults
+/// of its first call.
+const IDLE_CONFIGURE: Duration = Duration::from_millis(5);
+/// The fastest attempt counts, so that a busy machine comes to the same result.
+const ATTEMPTS: usize = 5;
 
 /// The inputs of a snapshot.
 pub(crate) struct SnapshotBuilder<'a> {
@@ -40,6 +51,8 @@ pub(crate) struct SnapshotBuilder<'a> {
     /// The instrumented component.
     pub(crate) compiled: &'a CompiledComponent,
     pub(crate) manifest: &'a Manifest,
+    /// The size of the author's component.
+    pub(crate) component_bytes: usize,
 }
 
 impl<'a> SnapshotBuilder<'a> {
@@ -56,6 +69,9 @@ impl<'a> SnapshotBuilder<'a> {
         if took <= QUICK_CONFIGURE && catalog.other_snapshots(&key) >= SNAPSHOTS_MAX {
             return None;
         }
+        if self.component_bytes >= LARGE_BYTES && config == "{}" && self.is_initialised().await {
+            return None;
+        }
         let result =
             catalog.get(key, async { self.take(instrumented().ok_or("it has no state")?).await });
         result
@@ -64,6 +80,27 @@ impl<'a> SnapshotBuilder<'a> {
                 tracing::debug!(plugin = name, reason, "`configure` is called for each request");
             })
             .ok()
+    }
+
+    /// Whether a new instance has nothing to prepare: it allocates no heap, as the runtime of Go
+    /// does, and its `configure` returns at once.
+    async fn is_initialised(&self) -> bool {
+        for _ in 0..ATTEMPTS {
+            let Ok(mut instance) = self.runtime.instance(self.compiled, self.environment).await
+            else {
+                return false;
+            };
+            let started = Instant::now();
+            if instance.configure().await.is_err() || instance.has_allocated() {
+                return false;
+            }
+            let took = started.elapsed();
+            tracing::debug!(plugin = self.environment.name, ?took, "`configure` was timed");
+            if took <= IDLE_CONFIGURE {
+                return true;
+            }
+        }
+        false
     }
 
     async fn take(&self, instrumented: &Instrumented<'_>) -> Result<CompiledComponent, String> {

@@ -1,11 +1,13 @@
 //! Snapshots after `configure`: which plugins get one, and that their results do not change.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use oncegate_plugin_host::{Decision, Host, KeySource, Plugin, PluginSource, Tracking, Wasi};
 
+use crate::hostile_modules::component;
 use crate::support::composed::composed;
-use crate::support::{guest, host, load, post, source};
+use crate::support::{guest, host, host_with, load, post, source};
 
 /// The key that a plugin finds in a request with both `x-key` and `idempotency-key`.
 async fn key(plugin: &Plugin) -> String {
@@ -129,6 +131,40 @@ async fn nested_components_get_a_snapshot() {
     for bytes in [once, twice] {
         let plugin = load_with(&host, |source| source.bytes = bytes.into()).await;
         assert!(plugin.starts_configured());
+        assert_eq!(key(&plugin).await, "abc");
+    }
+}
+
+/// A component of the size of an interpreter, whose `configure` runs `setup`.
+fn large(setup: &str, config: &str) -> PluginSource {
+    let text = format!(
+        r#"(module
+        (memory (export "memory") 20)
+        (data (i32.const 1044) "\00\08\00\00\03\00\00\00")
+        (data (i32.const 2048) "abc")
+        (data (i32.const 65536) "{}")
+        (func (export "configure") (param i32 i32) (result i32) (local $n i32) {setup} (i32.const 4096))
+        (func (export "derive") (result i32) (i32.const 1024))
+        (func (export "cabi_realloc") (param i32 i32 i32 i32) (result i32) (i32.const 8192)))"#,
+        "x".repeat(1 << 20)
+    );
+    PluginSource { bytes: component(&text).into(), ..source("oncegate-header-key", config) }
+}
+
+#[tokio::test]
+async fn a_large_component_is_compiled_twice_only_if_it_has_something_to_prepare() {
+    const ALLOCATES: &str = "(drop (memory.grow (i32.const 1)))";
+    const COMPUTES: &str = "(loop $more (br_if $more (i32.ne (i32.const 100000000)
+        (local.tee $n (i32.add (local.get $n) (i32.const 1))))))";
+    let host = host_with(|limits| limits.wall_time = Duration::from_secs(30));
+    for (setup, config, has_snapshot) in [
+        ("", "{}", false),
+        ("", r#"{"header":"x-key"}"#, true),
+        (ALLOCATES, "{}", true),
+        (COMPUTES, "{}", true),
+    ] {
+        let plugin = host.load(large(setup, config)).await.expect("loads");
+        assert_eq!(plugin.starts_configured(), has_snapshot, "{setup} {config}");
         assert_eq!(key(&plugin).await, "abc");
     }
 }
