@@ -142,9 +142,10 @@ impl Source {
                 let count = if names.is_empty() { form.count() } else { kept().count() };
                 each(tag, Some(count.to_string().as_bytes().into()));
                 let [name, head, value] = [":name", ":head", ":value"].map(|it| [tag, it].concat());
+                let mut buffer = Vec::new();
                 for field in kept() {
-                    let (label, is_name) = field.label();
-                    each(if is_name { &name } else { &head }, Some(Value::from(&*label)));
+                    let (label, is_name) = field.label(&mut buffer);
+                    each(if is_name { &name } else { &head }, Some(label.into()));
                     each(&value, Some(Value::from(&*field.value())));
                 }
             }

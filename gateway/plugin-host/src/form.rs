@@ -11,7 +11,7 @@ use bytes::Bytes;
 use mime::Mime;
 
 use crate::multipart::{self, Parts};
-use crate::urlencoded::{decode, split};
+use crate::urlencoded::{decode, decode_in, split};
 use crate::{disposition, yielding};
 
 /// Header lines that one part of a multipart form may have.
@@ -56,6 +56,9 @@ impl Form {
     /// These are read leniently: names in a page's legacy encoding, a URL-encoded form whose `Content-Type`
     /// has malformed parameters, and what only [`multipart::lenient_parts`] reads.
     pub(crate) fn parse(content_type: &str, body: &Bytes) -> Option<Self> {
+        if content_type == mime::APPLICATION_WWW_FORM_URLENCODED.as_ref() {
+            return Some(Self::of_pairs(body, false));
+        }
         let media = content_type.parse::<Mime>().ok();
         let essence = content_type.split(';').next()?.trim();
         let is_strictly = |kind: Mime| {
@@ -81,10 +84,10 @@ impl Form {
     }
 
     fn of_pairs(body: &Bytes, mut is_lenient: bool) -> Self {
-        let (mut count, mut long) = (0, Vec::new());
+        let (mut count, mut long, mut buffer) = (0, Vec::new(), Vec::new());
         for pair in pairs(body, &[]) {
             count += 1;
-            is_lenient = is_lenient || !Field::Pair(&body[pair.clone()]).label().1;
+            is_lenient = is_lenient || !Field::Pair(&body[pair.clone()]).label(&mut buffer).1;
             if pair.len() >= LONG_BYTES_MIN {
                 long.push(pair);
             }
@@ -162,13 +165,12 @@ impl<'a> Field<'a> {
 
     /// What is hashed before the value, and whether that is the name. Otherwise it is a name that is not
     /// UTF-8, or a part's raw headers, which include a file's name.
-    pub(crate) fn label(self) -> (Cow<'a, [u8]>, bool) {
+    pub(crate) fn label(self, buffer: &'a mut Vec<u8>) -> (&'a [u8], bool) {
         match self {
-            Self::Part { head, .. } => (head.into(), false),
+            Self::Part { head, .. } => (head, false),
             Self::Pair(pair) => {
-                let name = decode(split(pair).0);
-                let is_text = name.is_ascii() || str::from_utf8(&name).is_ok();
-                (name, is_text)
+                let name = decode_in(split(pair).0, buffer);
+                (name, name.is_ascii() || str::from_utf8(name).is_ok())
             }
         }
     }

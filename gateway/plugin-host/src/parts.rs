@@ -21,6 +21,9 @@ use crate::json_list::JsonList;
 use crate::part_error::PartError;
 use crate::request::Request;
 
+/// Lines of `Content-Type` that are their own media type.
+const USUAL_MEDIA_TYPES: [&[u8]; 2] = [b"application/json", b"application/x-www-form-urlencoded"];
+
 /// One input of a key, scope or fingerprint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Part {
@@ -131,7 +134,7 @@ impl Part {
         match self {
             Self::Text(constant) => one("text".into(), text(constant)),
             Self::Bytes(constant) => one("bytes".into(), Some(constant.clone().into())),
-            Self::Method => one("method".into(), text(&request.method)),
+            Self::Method => one("method".into(), Some(copy(request.method.as_bytes()))),
             Self::Route => one("route".into(), text(&request.route)),
             Self::Path => one("path".into(), text(&request.path)),
             Self::Query => one("query".into(), request.query.as_deref().and_then(text)),
@@ -218,6 +221,12 @@ pub(crate) fn hmac_with(secret: &[u8]) -> Hmac<Sha256> {
     Hmac::new_from_slice(secret).expect("HMAC takes a secret of any length")
 }
 
+/// The values that most fingerprints have need no allocation.
+fn copy(value: &[u8]) -> Bytes {
+    let usual = [&b"POST"[..]].into_iter().chain(USUAL_MEDIA_TYPES).find(|usual| *usual == value);
+    usual.map_or_else(|| Bytes::copy_from_slice(value), Bytes::from_static)
+}
+
 /// Pushes one entry for each value, or a single absent entry if there is none.
 fn each<V: AsRef<[u8]>>(
     out: &mut Entries,
@@ -229,7 +238,7 @@ fn each<V: AsRef<[u8]>>(
         return out.push(tag, Source::Bytes(None));
     }
     for value in values {
-        out.push(tag.clone(), Source::Bytes(Some(Bytes::copy_from_slice(value.as_ref()))));
+        out.push(tag.clone(), Source::Bytes(Some(copy(value.as_ref()))));
     }
 }
 
@@ -260,7 +269,7 @@ fn tag_without(format: &str, left_out: &[String]) -> String {
 /// A value that is not a media type counts raw.
 fn media_types(request: &Request) -> impl Iterator<Item = Cow<'_, [u8]>> {
     request.header_values("content-type").map(|line| {
-        if line == b"application/json" {
+        if USUAL_MEDIA_TYPES.contains(&line) {
             return line.into();
         }
         let parsed =

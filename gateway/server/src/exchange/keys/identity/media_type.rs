@@ -45,11 +45,39 @@ impl Format {
 /// Whether all servers find the same fields in a URL-encoded form. They disagree on `;` as a separator,
 /// on a field without `=` or without a name, and on a `%` that begins no escape.
 pub(super) fn is_plain_form(body: &[u8]) -> bool {
-    let is_field =
-        |field: &[u8]| field.iter().position(|byte| *byte == b'=').is_some_and(|at| at > 0);
     let is_escape =
         |rest: &[u8]| rest.get(..2).is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit));
-    !body.contains(&b';')
-        && body.split(|byte| *byte == b'&').all(is_field)
-        && body.split(|byte| *byte == b'%').skip(1).all(is_escape)
+    let (mut start, mut has_value) = (0, false);
+    for (at, byte) in body.iter().enumerate() {
+        match byte {
+            b'=' if at > start => has_value = true,
+            b'&' if has_value => (start, has_value) = (at + 1, false),
+            b'%' if is_escape(&body[at + 1..]) => {}
+            b'=' | b'&' | b'%' | b';' => return false,
+            _ => {}
+        }
+    }
+    has_value
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn fuzz_a_plain_form_has_named_fields_and_whole_escapes(
+            body in "(a|g|a=|=|&|&a=|%|%4a|;){0,6}",
+        ) {
+            let is_field = |field: &str| field.find('=').is_some_and(|at| at > 0);
+            let is_escape =
+                |rest: &str| rest.get(..2).is_some_and(|it| u8::from_str_radix(it, 16).is_ok());
+            let is_plain = !body.contains(';')
+                && body.split('&').all(is_field)
+                && body.split('%').skip(1).all(is_escape);
+            prop_assert_eq!(is_plain_form(body.as_bytes()), is_plain);
+        }
+    }
 }
