@@ -27,7 +27,7 @@ mod sender;
 mod socket;
 mod status_line;
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
@@ -61,7 +61,7 @@ const RETRY_BACKOFF: [Duration; 2] = [Duration::from_millis(50), Duration::from_
 #[derive(Default)]
 pub struct UpstreamClient {
     /// An entry is used only if its settings equal those of the request's policy.
-    upstreams_by_name: RwLock<HashMap<String, UpstreamEntry>>,
+    upstreams_by_name: RwLock<BTreeMap<String, UpstreamEntry>>,
     /// Only for the released methods, whose upstream cannot say `forwarded_headers = false`.
     pub(crate) without_forwarding: Mutex<Vec<Weak<oncegate_policy::Upstream>>>,
     dial: Option<Dial>,
@@ -90,7 +90,7 @@ impl UpstreamClient {
     /// them when their last request ends.
     pub(crate) fn switch_to(&self, policy: &PolicySet) {
         let mut upstreams_by_name = self.upstreams_by_name.write();
-        let mut adopted = HashMap::new();
+        let mut adopted = BTreeMap::new();
         for (name, upstream) in &policy.upstreams {
             let is_unchanged = |(before, _): &UpstreamEntry| before == upstream;
             let endpoints = match upstreams_by_name.remove(name).filter(is_unchanged) {

@@ -54,13 +54,13 @@ pub(crate) struct Clash {
 /// node twice, because each node has one path from the root.
 #[derive(Debug, Default)]
 pub struct Matcher {
-    by_host: HashMap<String, TreeNode>,
+    by_host: BTreeMap<String, TreeNode>,
     any_host: TreeNode,
 }
 
 #[derive(Debug, Default)]
 struct TreeNode {
-    literals: HashMap<String, TreeNode>,
+    literals: BTreeMap<String, TreeNode>,
     param: Option<Box<TreeNode>>,
     /// Routes whose pattern ends here with `{*rest}`.
     rest: Leaf,

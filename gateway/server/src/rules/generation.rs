@@ -42,17 +42,17 @@ pub struct Generation {
     pub(crate) fingerprint_secret: Option<Vec<u8>>,
     /// Set while records made with the previous secret must still be found.
     pub(crate) former_secret: Option<FormerSecret>,
-    auths: HashMap<String, Authenticator>,
+    auths: BTreeMap<String, Authenticator>,
     pub(crate) new_auths: NewAuths,
-    plugins: HashMap<String, Arc<Plugin>>,
+    plugins: BTreeMap<String, Arc<Plugin>>,
     /// The SHA-256 of each plugin's component, in hexadecimal.
     digests: HashMap<String, String>,
     /// Kept so that a reload needs no server for them, and so that the cache does not evict them.
     pub(crate) downloads: Downloads,
     /// The earlier versions of the plugins that have changed since.
-    frozen_plugins: HashMap<String, FrozenPlugins>,
+    frozen_plugins: BTreeMap<String, FrozenPlugins>,
     /// By plugin name.
-    verifiers: HashMap<String, Arc<Verifier>>,
+    verifiers: BTreeMap<String, Arc<Verifier>>,
     /// `NAME MARK, …` of the secrets that plugins may use.
     plugin_secret_marks: String,
     marks_before_verify: Vec<String>,
@@ -82,7 +82,7 @@ impl Generation {
         downloads: Downloads,
     ) -> Result<Self, Problems> {
         let secrets = Arc::new(plugin_secrets(&loaded));
-        let (mut plugins, mut frozen_plugins) = (HashMap::new(), HashMap::new());
+        let (mut plugins, mut frozen_plugins) = (BTreeMap::new(), BTreeMap::new());
         let mut problems = Vec::new();
         for spec in loaded.policy.plugins.values() {
             match load_plugin(host, spec, &downloads, &secrets).await {
@@ -105,7 +105,7 @@ impl Generation {
             let rule = check(upstream).err()?;
             Some(problem(&upstream.declared_in, format!("upstream.{}", upstream.name), rule))
         }));
-        let mut auths = HashMap::new();
+        let mut auths = BTreeMap::new();
         for rule in loaded.policy.auths.values() {
             match Authenticator::load(rule).await {
                 Ok(auth) => {
@@ -168,13 +168,13 @@ impl Generation {
             namespace: String::new(),
             fingerprint_secret: None,
             former_secret: None,
-            auths: HashMap::new(),
+            auths: BTreeMap::new(),
             new_auths: NewAuths::default(),
-            plugins: HashMap::new(),
+            plugins: BTreeMap::new(),
             digests,
             downloads: Downloads::default(),
-            frozen_plugins: HashMap::new(),
-            verifiers: HashMap::new(),
+            frozen_plugins: BTreeMap::new(),
+            verifiers: BTreeMap::new(),
             plugin_secret_marks: String::new(),
             marks_before_verify: Vec::new(),
             secrets: Secrets::default(),
@@ -294,8 +294,8 @@ fn marks_before_verify(policy: &PolicySet, own: &str, marks: &[String]) -> Vec<S
 fn load_verifiers(
     loaded: &LoadedConfig,
     problems: &mut Vec<Problem>,
-) -> HashMap<String, Arc<Verifier>> {
-    let mut verifiers = HashMap::new();
+) -> BTreeMap<String, Arc<Verifier>> {
+    let mut verifiers = BTreeMap::new();
     for spec in loaded.policy.plugins.values() {
         let Some(verify) = &spec.verify else { continue };
         match Verifier::load(verify, &loaded.settings.secrets) {
@@ -310,7 +310,7 @@ fn load_verifiers(
 }
 
 /// Reports the route's plugins that lack the exports for `settle` or `probe`.
-fn missing_exports(route: &Route, plugins: &HashMap<String, Arc<Plugin>>) -> Vec<Problem> {
+fn missing_exports(route: &Route, plugins: &BTreeMap<String, Arc<Plugin>>) -> Vec<Problem> {
     let Some(guard) = &route.guard else { return Vec::new() };
     let by_probe = guard.probe.as_ref().and_then(|probe| probe.asking.plugin());
     let asked = [

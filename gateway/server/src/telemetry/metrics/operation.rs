@@ -1,6 +1,6 @@
 //! The metrics of one operation, looked up once for each request.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -227,7 +227,7 @@ fn amount_of(text: &str) -> Option<(u64, &str)> {
 }
 
 /// A map with lock-free reads. An insert copies its whole shard, so there are many shards.
-pub(super) struct ByName<T>([ArcSwap<HashMap<String, Arc<T>>>; SHARDS]);
+pub(super) struct ByName<T>([ArcSwap<BTreeMap<String, Arc<T>>>; SHARDS]);
 
 const SHARDS: usize = 64;
 
@@ -257,7 +257,7 @@ impl<T> ByName<T> {
         }
         let made = Arc::new(make());
         shard.rcu(|known| {
-            let mut known = HashMap::clone(known);
+            let mut known = BTreeMap::clone(known);
             known.entry(name.to_owned()).or_insert_with(|| Arc::clone(&made));
             known
         });
