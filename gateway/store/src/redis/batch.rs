@@ -125,8 +125,10 @@ async fn run(connection: &MultiplexedConnection, mut calls: Vec<Waiting>) {
         result = connection.send_packed_command(&command) => result,
         () = all_left => return,
     };
+    if calls.len() == 1 {
+        return drop(calls.remove(0).reply.send(Some(result)));
+    }
     let mut replies = match result {
-        result if calls.len() == 1 => vec![result],
         Ok(Value::Array(replies)) => split(&calls, replies),
         result if is_refused(&result) => Vec::new(),
         result => vec![result; calls.len()],

@@ -3,9 +3,9 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use redis::{Cmd, Script};
+use redis::{Cmd, RedisWrite, Script};
 
-use super::keyspace::Keyspace;
+use super::keyspace::{LABEL_SUFFIX, MARKER_SUFFIX};
 use super::scripts::ScriptArgs;
 
 /// See `scripts/calls.lua`.
@@ -31,7 +31,9 @@ impl ScriptCall {
         let Self { script, name, args, number, time } = self;
         let mut command = Cmd::with_capacity(10, 96 + 2 * name.len() + self.bytes());
         command.arg("EVALSHA").arg(script.get_hash()).arg(3).arg(name);
-        command.arg(Keyspace::marker(name)).arg(Keyspace::label(name));
+        for suffix in [MARKER_SUFFIX, LABEL_SUFFIX] {
+            command.write_arg_fmt(format_args!("{name}{suffix}"));
+        }
         command.arg(&args.head).arg(&args.answer).arg(number).arg(time);
         command
     }

@@ -4,6 +4,9 @@ use oncegate_core::{Identity, hex, unhex};
 
 /// The longest namespace, in bytes.
 const NAMESPACE_LEN_MAX: usize = 64;
+/// What [`Keyspace::marker`] and [`Keyspace::label`] append to the name of a record.
+pub(super) const MARKER_SUFFIX: &str = "x";
+pub(super) const LABEL_SUFFIX: &str = "l";
 
 /// The key names of one namespace. A record is `<namespace>:{<64 hexadecimal digits>}`. The braces
 /// make the identity the hash tag in a Redis Cluster.
@@ -41,13 +44,13 @@ impl Keyspace {
     /// from an earlier policy must still be honoured. With several keys, a cluster refuses the script
     /// while the slot is migrating, and calls wait (see [`super::router`]).
     pub(super) fn marker(name: &str) -> String {
-        [name, "x"].concat()
+        [name, MARKER_SUFFIX].concat()
     }
 
     /// The name of a record's label, in the same cluster slot. Like a marker's, it does not match
     /// [`Keyspace::pattern`].
     pub(super) fn label(name: &str) -> String {
-        [name, "l"].concat()
+        [name, LABEL_SUFFIX].concat()
     }
 
     /// The name of the ledger's page of an hour.

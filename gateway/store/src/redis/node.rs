@@ -211,9 +211,10 @@ impl Node {
         &self,
         handle: &ConnectionHandle,
         command: Command<'_>,
+        now: Instant,
         deadline: Deadline,
     ) -> Result<Value, CallFailure> {
-        let mut snapshot = SendSnapshot::from(handle);
+        let mut snapshot = SendSnapshot::new(handle, now);
         // A server whose writes hang still answers the reads that gateways make in the background.
         snapshot.shows_health = snapshot.admission == Admission::HalfOpen
             || self.breaker.is_healthy()
@@ -229,7 +230,7 @@ impl Node {
         command: Command<'_>,
         deadline: Deadline,
     ) -> Result<Value, CallFailure> {
-        let snapshot = SendSnapshot::from(handle);
+        let snapshot = SendSnapshot::new(handle, Instant::now());
         // Use one pipeline: `ASKING` applies only to the next command on the connection.
         let mut both = Pipeline::with_capacity(2);
         both.cmd("ASKING").add_command(command.alone().into_owned());
@@ -247,7 +248,7 @@ impl Node {
         script: &redis::Script,
         deadline: Deadline,
     ) -> Result<(), CallFailure> {
-        let snapshot = SendSnapshot::from(handle);
+        let snapshot = SendSnapshot::new(handle, Instant::now());
         let mut connection = handle.multiplexed();
         let load = script.load_async(&mut connection).map(|done| done.map(|_| Value::Nil));
         self.handle_result(snapshot, deadline, deadline.limit(load).await).map(|_| ())
@@ -269,7 +270,7 @@ impl Node {
             let mut command = redis::cmd("WAIT");
             command.arg(wanted).arg(self.server.wait_timeout.as_millis() as u64);
             let reply = self
-                .send(handle, Command::Single(&command), deadline)
+                .send(handle, Command::Single(&command), Instant::now(), deadline)
                 .await
                 .map_err(CallFailure::into_error)?;
             redis::from_redis_value::<u64>(reply).map_err(|error| {
@@ -461,11 +462,11 @@ struct SendSnapshot<'a> {
 }
 
 impl<'a> SendSnapshot<'a> {
-    fn from(handle: &'a ConnectionHandle) -> Self {
+    fn new(handle: &'a ConnectionHandle, began: Instant) -> Self {
         let read_counter = &handle.connection().read_counter;
         Self {
             shows_health: true,
-            began: Instant::now(),
+            began,
             number: handle.number(),
             admission: handle.admission,
             reads_before: read_counter.count(),

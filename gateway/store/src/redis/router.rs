@@ -67,8 +67,9 @@ impl Router {
         command: Command<'_>,
     ) -> Result<(Value, NodeConnection), Error> {
         let connection = self.connection(name)?;
-        let deadline = connection.node.deadline(connection.handle.since);
-        match connection.node.send(&connection.handle, command, deadline).await {
+        let now = connection.handle.since;
+        let deadline = connection.node.deadline(now);
+        match connection.node.send(&connection.handle, command, now, deadline).await {
             Ok(reply) => Ok((reply, connection)),
             Err(failed) => {
                 Box::pin(self.recover(
@@ -273,7 +274,7 @@ impl NodeConnection {
     ) -> Result<Value, CallFailure> {
         match self.asking {
             true => Box::pin(self.node.send_asking(&self.handle, command, deadline)).await,
-            false => self.node.send(&self.handle, command, deadline).await,
+            false => self.node.send(&self.handle, command, Instant::now(), deadline).await,
         }
     }
 
