@@ -105,9 +105,7 @@ async fn reserve_unless_in_flight(
     let context = &keyed.buffered.context;
     let in_flight = match context.protocol().in_flight(context.guard()) {
         InFlight::Conflict => &context.gateway.in_flight,
-        InFlight::Wait(timeout) => {
-            return Box::pin(reserve_or_wait(keyed, on_unknown, timeout)).await;
-        }
+        InFlight::Wait(timeout) => return reserve_or_wait(keyed, on_unknown, timeout).await,
     };
     let PlannedRecord { identity, fingerprint, .. } = &keyed.plan.primary;
     let now = Instant::now();

@@ -43,8 +43,8 @@ impl Waiters {
         self.queues.lock()
     }
 
-    /// Joins the queue of a key, or returns `None` if it is full. Call this before the store, so that
-    /// an attempt which finishes in between is not missed.
+    /// Joins the queue of a key, or returns `None` if it is full. Ask the store again before waiting,
+    /// so that an attempt which has just finished is not missed.
     pub(crate) fn enter(self: &Arc<Self>, identity: Identity) -> Option<Ticket> {
         let mut queues = self.lock();
         if self.count.load(Ordering::SeqCst) >= WAITERS_MAX {

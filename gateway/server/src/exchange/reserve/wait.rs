@@ -12,30 +12,51 @@ use crate::exchange::keys::lookup::PlannedRecord;
 use crate::exchange::stream::Joiner;
 
 /// Reserves, and waits up to `timeout` while another execution holds the key.
-///
-/// It asks the store again when that execution ends, in this gateway or another one, and when its lease
-/// or the timeout is over. If the execution releases the key, one of the waiters becomes the new owner.
-/// If its answer is a stream, or too large to be stored, the waiter joins that.
 pub(super) async fn reserve_or_wait(
     keyed: &Keyed,
     on_unknown: OnUnknown,
     timeout: Duration,
 ) -> Result<ReserveOutcome, ReserveError> {
     let deadline = Instant::now() + timeout;
-    let mut joiner = Joiner::new(keyed);
+    let joiner = Joiner::new(keyed);
+    match reserve_all(keyed, on_unknown).await? {
+        busy @ ReserveOutcome::Refused { verdict: ReserveVerdict::Busy { .. }, .. } => {
+            Box::pin(wait(keyed, on_unknown, deadline, joiner, busy)).await
+        }
+        outcome @ (ReserveOutcome::Granted(_)
+        | ReserveOutcome::Refused { .. }
+        | ReserveOutcome::Joined(_)) => Ok(outcome),
+    }
+}
+
+/// Continues after the store has reported the key as `busy`.
+///
+/// It asks the store again when that execution ends, in this gateway or another one, and when its lease
+/// or the timeout is over. If the execution releases the key, one of the waiters becomes the new owner.
+/// If its answer is a stream, or too large to be stored, the waiter joins that.
+async fn wait(
+    keyed: &Keyed,
+    on_unknown: OnUnknown,
+    deadline: Instant,
+    mut joiner: Joiner<'_>,
+    busy: ReserveOutcome,
+) -> Result<ReserveOutcome, ReserveError> {
     let waiters = &keyed.buffered.context.gateway.waiters;
     let enter =
         |planned: &PlannedRecord| Some((planned.identity, waiters.enter(planned.identity)?));
     let Some(tickets) = keyed.plan.in_order().map(enter).collect::<Option<Vec<_>>>() else {
         // Too many requests wait already.
-        return reserve_all(keyed, on_unknown).await;
+        return Ok(busy);
     };
     let mut watches: Vec<(Identity, Watch)> = Vec::new();
-    let mut has_changed = false;
+    let (mut first, mut has_changed) = (Some(busy), false);
     loop {
         let woken: Vec<_> =
             tickets.iter().map(|(identity, ticket)| (*identity, ticket.woken())).collect();
-        let outcome = reserve_all(keyed, on_unknown).await?;
+        let outcome = match first.take() {
+            Some(busy) => busy,
+            None => reserve_all(keyed, on_unknown).await?,
+        };
         let ReserveOutcome::Refused { verdict: ReserveVerdict::Busy { lease_left, .. }, identity } =
             outcome
         else {
@@ -63,7 +84,7 @@ pub(super) async fn reserve_or_wait(
         // Wait only for the record that is busy. Our own releases wake the waiters of the others.
         let Some((_, watch)) = watches.iter_mut().find(|(other, _)| *other == identity) else {
             // Subscribe only now, because most requests never wait. Then ask again, in case the
-            // execution ended before the subscription.
+            // execution ended before the tickets were taken, or before the subscription.
             watches.push((identity, subscribe(keyed, &identity, deadline).await));
             continue;
         };
