@@ -4,6 +4,7 @@
 //! written in a header (quoted or bare) is up to the plugin.
 
 use std::fmt;
+use std::sync::Arc;
 
 /// The longest key, in bytes.
 pub const KEY_BYTES_MAX: usize = 255;
@@ -12,7 +13,7 @@ pub const OPERATION_BYTES_MAX: usize = 64;
 
 /// Names one intent of one client. The raw text never leaves the gateway except upstream.
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub struct Key(String);
+pub struct Key(Arc<str>);
 
 /// Why some text is not a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,7 +53,7 @@ impl Key {
         }
         match text.bytes().position(|byte| !(0x20..=0x7e).contains(&byte)) {
             Some(at) => Err(KeyError::NotPrintableAscii(at)),
-            None => Ok(Self(text.to_owned())),
+            None => Ok(Self(text.into())),
         }
     }
 

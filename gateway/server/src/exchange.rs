@@ -41,6 +41,7 @@ mod stream;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Instant;
 
 use axum::body::Body;
 use futures::FutureExt;
@@ -129,10 +130,14 @@ async fn prepare(mut routed: Routed) -> Result<Box<Keyed>, Exit> {
     let passes = body::passes_unasked(&mut routed).await;
     let passes = passes.map_err(|problem| routed.context.problem(&problem))?;
     let caller = authenticate::caller(&routed.context, &routed.parts, passes).await?;
-    let buffered = telemetry.timed(TimedStep::Body, pin!(body::buffer(routed, caller))).await?;
+    let since = &mut Instant::now();
+    let buffered =
+        telemetry.timed(TimedStep::Body, since, pin!(body::buffer(routed, caller))).await?;
     reached(Step::BodyRead);
-    authenticate::verify_webhook(&buffered).await?;
-    let keyed = telemetry.timed(TimedStep::Derive, pin!(derive::derive(buffered))).await?;
+    if authenticate::verify_webhook(&buffered).await? {
+        *since = Instant::now();
+    }
+    let keyed = telemetry.timed(TimedStep::Derive, since, pin!(derive::derive(buffered))).await?;
     reached(Step::Derived);
     Ok(keyed)
 }
@@ -141,24 +146,30 @@ async fn prepare(mut routed: Routed) -> Result<Box<Keyed>, Exit> {
 /// which needs a proof for that, and is otherwise finished or left unknown.
 async fn execute(keyed: Box<Keyed>) -> Result<Reply, Exit> {
     let telemetry = Arc::clone(&keyed.buffered.context.telemetry);
-    let reserved = match telemetry.timed(TimedStep::Reserve, pin!(reserve::reserve(keyed))).await? {
-        Decided::Execute(granted) => granted,
-        Decided::Answered(reply) => return Ok(*reply),
-    };
+    let since = &mut Instant::now();
+    let reserved =
+        match telemetry.timed(TimedStep::Reserve, since, pin!(reserve::reserve(keyed))).await? {
+            Decided::Execute(granted) => granted,
+            Decided::Answered(reply) => return Ok(*reply),
+        };
     reached(Step::Reserved);
-    let forwarded = telemetry.timed(TimedStep::Forward, pin!(forward::forward(reserved))).await?;
+    let forwarded =
+        telemetry.timed(TimedStep::Forward, since, pin!(forward::forward(reserved))).await?;
     reached(Step::Answered);
     let dispatched = match forwarded {
         Forwarded::Ended(called) if stream::large::is_wanted(&called) => {
             let recording = Box::pin(stream::large::record(called));
-            return Ok(respond::fresh(telemetry.timed(TimedStep::Record, pin!(recording)).await));
+            return Ok(respond::fresh(
+                telemetry.timed(TimedStep::Record, since, pin!(recording)).await,
+            ));
         }
         Forwarded::Ended(dispatched) => dispatched,
         Forwarded::Stream(permit, keyed, response) => {
             return Ok(stream::begin(permit, keyed, *response));
         }
     };
-    let recorded = telemetry.timed(TimedStep::Record, pin!(record::record(dispatched))).await;
+    let recorded =
+        telemetry.timed(TimedStep::Record, since, pin!(record::record(dispatched))).await;
     reached(Step::Recorded);
     Ok(respond::fresh(recorded))
 }

@@ -111,10 +111,12 @@ pub(super) fn plugins_read_principal(context: &Context) -> bool {
 }
 
 /// Verifies the signature of a webhook, if a plugin of the route has `verify`. This runs before the
-/// plugins, so no decision or failure of a plugin can skip it.
-pub(crate) async fn verify_webhook(buffered: &Buffered) -> Result<(), Exit> {
+/// plugins, so no decision or failure of a plugin can skip it. Returns whether the route has one.
+pub(crate) async fn verify_webhook(buffered: &Buffered) -> Result<bool, Exit> {
     let Buffered { context, view, .. } = buffered;
-    let Some((_, verifier)) = context.generation.verifier(context.guard()) else { return Ok(()) };
+    let Some((_, verifier)) = context.generation.verifier(context.guard()) else {
+        return Ok(false);
+    };
     let now = SystemTime::now();
     let verified = match is_large(&view.body) {
         false => verifier.verify(&view.headers, &view.body, now),
@@ -124,7 +126,7 @@ pub(crate) async fn verify_webhook(buffered: &Buffered) -> Result<(), Exit> {
             Box::pin(context.gateway.blocking_pool.run(verifying)).await
         }
     };
-    verified.map_err(|problem| refuse(context, &problem))
+    verified.map(|()| true).map_err(|problem| refuse(context, &problem))
 }
 
 fn refuse(context: &Context, problem: &Problem) -> Exit {

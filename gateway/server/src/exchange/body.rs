@@ -8,9 +8,11 @@ pub(super) mod timeout;
 mod unauthenticated;
 mod view;
 
+use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use http::request::Parts;
 use tokio::time::timeout;
 
@@ -97,13 +99,17 @@ pub(super) async fn read(
 async fn read_if_short(context: &Context, reader: &mut BodyReader) -> Result<bool, Problem> {
     // A recording needs the body, so only the route's limit applies while one runs.
     let is_recording = context.gateway.recordings.is_running();
-    let reading = async {
+    let mut reading = pin!(async {
         while is_recording || reader.bytes().len() <= SHORT_BODY_BYTES {
             if reader.advance().await? {
                 return Ok(true);
             }
         }
         Ok(false)
-    };
-    timeout(SHORT_BODY_TIME, reading).await.unwrap_or(Ok(false))
+    });
+    // A small body usually arrives with the head, and needs no timer.
+    match reading.as_mut().now_or_never() {
+        Some(has_ended) => has_ended,
+        None => timeout(SHORT_BODY_TIME, reading).await.unwrap_or(Ok(false)),
+    }
 }

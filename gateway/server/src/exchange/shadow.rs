@@ -60,7 +60,8 @@ pub(super) async fn serve(mut routed: Routed) -> Reply {
     };
     let mut reader = BodyReader::new(&context, &parts, body);
     let reading = body::read(&context, &parts, &params, &caller, &mut reader);
-    let read = telemetry.timed(TimedStep::Body, pin!(reading)).await;
+    let read =
+        telemetry.timed(TimedStep::Body, &mut Instant::now().into_std(), pin!(reading)).await;
     let stopped = match read {
         Ok(()) => None,
         // The client aborted, so there is nothing to forward.
@@ -86,7 +87,10 @@ pub(super) async fn serve(mut routed: Routed) -> Reply {
     if let Err(exit) = authenticate::verify_webhook(&buffered).await {
         return pass_after_exit(exit, unguarded).await;
     }
-    match telemetry.timed(TimedStep::Derive, pin!(derive::derive(buffered))).await {
+    match telemetry
+        .timed(TimedStep::Derive, &mut Instant::now().into_std(), pin!(derive::derive(buffered)))
+        .await
+    {
         Ok(keyed) => forward_and_observe(keyed).await,
         Err(exit) => pass_after_exit(exit, unguarded).await,
     }
@@ -140,7 +144,10 @@ async fn call(
     let deadline = Instant::now() + route.upstream_timeout;
     let timeout = pin!(sleep_until(deadline));
     let sent = send(&context, &mut parts, &body, timeout, None);
-    let sent = context.telemetry.timed(TimedStep::Forward, pin!(sent)).await;
+    let sent = context
+        .telemetry
+        .timed(TimedStep::Forward, &mut Instant::now().into_std(), pin!(sent))
+        .await;
     match sent {
         Ok(response) => {
             let settings = context.guard().stream;
@@ -189,7 +196,11 @@ async fn observe(
     }
     let reserved = context
         .telemetry
-        .timed(TimedStep::Reserve, pin!(reserve_all(&keyed, OnUnknown::Hold)))
+        .timed(
+            TimedStep::Reserve,
+            &mut Instant::now().into_std(),
+            pin!(reserve_all(&keyed, OnUnknown::Hold)),
+        )
         .await;
     let verdict = match reserved {
         Ok(ReserveOutcome::Granted(permit)) => {

@@ -25,6 +25,8 @@ const VERSION: u8 = 1;
 const HAS_SERIAL: u8 = 2;
 /// A longer method and path are cut, and end with `...`.
 const REQUEST_BYTES_MAX: usize = 512;
+/// Enough for a key, a host and a request of usual lengths.
+const SECRET_BYTES_USUAL: usize = 192;
 
 /// A digest of a key without its caller.
 pub type KeyDigest = [u8; 16];
@@ -45,7 +47,7 @@ pub fn key_digest(namespace: &str, key: &str) -> KeyDigest {
 }
 
 /// The label of one execution.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Label {
     pub(crate) key: KeyDigest,
     pub(crate) caller: ScopeDigest,
@@ -90,7 +92,9 @@ pub(crate) async fn of(
 /// all from the first `;` on, where Java's servers put the session id.
 pub(crate) fn request_line(method: &Method, path: &str) -> String {
     let path = path.split(';').next().unwrap_or_default();
-    let mut line = format!("{method} {}", utf8_percent_encode(path, CONTROLS));
+    let mut line = String::with_capacity(method.as_str().len() + 1 + path.len());
+    line.extend([method.as_str(), " "]);
+    line.extend(utf8_percent_encode(path, CONTROLS));
     if line.len() > REQUEST_BYTES_MAX {
         line.truncate(REQUEST_BYTES_MAX - 3);
         line.push_str("...");
@@ -132,6 +136,11 @@ pub(crate) fn sent_key(label: Option<&Label>) -> SentKey {
 }
 
 impl Label {
+    /// Leaves out what is kept only until the outcome is known.
+    pub(crate) fn without_open_parts(&self) -> Self {
+        Self { serial: None, kept: None, request: None, ..*self }
+    }
+
     /// The stored form of everything but the kept key.
     pub(crate) fn digests(&self) -> Vec<u8> {
         let seconds = u32::try_from(self.retention.as_millis().div_ceil(1000)).unwrap_or(u32::MAX);
@@ -189,7 +198,8 @@ impl KeptKey {
     /// One line each, with `+` before a value that is present. No part can contain a line break. Empty if
     /// it is too long to be stored: a probe without the scope or the host might ask the wrong question.
     fn to_bytes(&self) -> Vec<u8> {
-        let mut bytes = self.key.expose().as_bytes().to_vec();
+        let mut bytes = Vec::with_capacity(SECRET_BYTES_USUAL);
+        bytes.extend_from_slice(self.key.expose().as_bytes());
         for value in [&self.scope, &self.host] {
             bytes.push(b'\n');
             if let Some(value) = value {

@@ -20,9 +20,7 @@ pub(crate) fn label_of(keyed: &Keyed) -> Label {
     Label {
         key: key_digest(&context.gateway.namespace, plan.key.expose()),
         caller: plan.primary.scope,
-        is_forwarded: guard.mode == Mode::Enforce
-            && context.key_header().is_some()
-            && keyed.takes_key(),
+        is_forwarded: is_forwarded(keyed),
         retention: plan.primary.retention,
         serial: None,
         kind: kind_digest(
@@ -34,6 +32,16 @@ pub(crate) fn label_of(keyed: &Keyed) -> Label {
         kept,
         request: guard.keep_key.then(|| request_line(&parts.method, parts.uri.path())),
     }
+}
+
+/// What a stored response keeps of the label with which its key was reserved.
+pub(crate) fn completed_label(keyed: &Keyed, reserved: &Label) -> Label {
+    Label { is_forwarded: is_forwarded(keyed), ..reserved.without_open_parts() }
+}
+
+fn is_forwarded(keyed: &Keyed) -> bool {
+    let context = &keyed.buffered.context;
+    context.guard().mode == Mode::Enforce && context.key_header().is_some() && keyed.takes_key()
 }
 
 /// The host of the request, or else that of the route.

@@ -227,8 +227,12 @@ impl Dispatched {
 
     /// A timeout that renews the lease while it is awaited, as [`Dispatched::renewing`] does. A
     /// fast call then needs one timer for both.
-    pub(crate) fn renewing_timeout(&self, timeout: Duration) -> impl Future<Output = ()> {
-        let (reservation, now) = (self.reservation(), Instant::now());
+    pub(crate) fn renewing_timeout(
+        &self,
+        now: Instant,
+        timeout: Duration,
+    ) -> impl Future<Output = ()> {
+        let reservation = self.reservation();
         let (first, deadline) = (first_renewal(reservation, now), now + timeout);
         async move {
             sleep_until(first.min(deadline)).await;

@@ -75,7 +75,8 @@ pub(crate) async fn read_large(
             break;
         }
         permit.hold(memory.or_else(|| overload.copy_of(2 * most)));
-        let timeout = permit.renewing_timeout(deadline.saturating_duration_since(Instant::now()));
+        let now = Instant::now();
+        let timeout = permit.renewing_timeout(now, deadline.saturating_duration_since(now));
         (head, body) = tokio::select! {
             biased;
             outcome = read_body(head, body, allowed, |start| overload.fresh(start)) => {

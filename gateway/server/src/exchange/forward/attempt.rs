@@ -31,9 +31,10 @@ pub(crate) enum Forwarded {
 /// One attempt, with the upstream's timeout.
 pub(super) async fn send_and_read(keyed: &mut Keyed, permit: &mut Dispatched) -> Sent {
     let Buffered { context, parts, view, .. } = &mut keyed.buffered;
-    let deadline = Instant::now() + context.route.upstream_timeout;
+    let now = Instant::now();
+    let deadline = now + context.route.upstream_timeout;
     let sent = {
-        let timeout = pin!(permit.renewing_timeout(context.route.upstream_timeout));
+        let timeout = pin!(permit.renewing_timeout(now, context.route.upstream_timeout));
         call(context, parts, &view.body, timeout, &permit.reservation().lease_ends).await
     };
     let ControlFlow::Break(CallOutcome::TooLarge { head, body }) = sent else { return sent };

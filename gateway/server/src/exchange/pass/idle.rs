@@ -31,8 +31,12 @@ impl LastData {
 
     /// Waits until there has been no data for `span`.
     pub(super) async fn idle_for(&self, span: Duration) {
-        while self.at() + span > Instant::now() {
-            sleep_until(self.at() + span).await;
+        loop {
+            let at = self.at();
+            sleep_until(at + span).await;
+            if self.at() == at {
+                return;
+            }
         }
     }
 }
@@ -41,20 +45,20 @@ impl LastData {
 pub(super) struct ActivityBody<B> {
     body: B,
     activity: LastData,
-    /// The idle timeout and its timer.
-    idle_timeout: Option<(Duration, Pin<Box<Sleep>>)>,
+    idle_timeout: Option<Duration>,
+    /// Made at the first wait. A small body usually arrives with its head.
+    timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl<B> ActivityBody<B> {
     /// A body without a timeout.
     pub(super) fn new(body: B, activity: LastData) -> Self {
-        Self { body, activity, idle_timeout: None }
+        Self { body, activity, idle_timeout: None, timer: None }
     }
 
     /// A body that fails after `span` without data.
     pub(super) fn with_idle_timeout(body: B, activity: LastData, span: Duration) -> Self {
-        let timer = Box::pin(sleep_until(activity.at() + span));
-        Self { body, activity, idle_timeout: Some((span, timer)) }
+        Self { body, activity, idle_timeout: Some(span), timer: None }
     }
 }
 
@@ -70,10 +74,11 @@ impl<B: Body<Data = Bytes, Error: Into<BoxError>> + Unpin> Body for ActivityBody
             self.activity.touch();
             return Poll::Ready(frame.map(|frame| frame.map_err(Into::into)));
         }
-        let at = self.activity.at();
-        let Some((span, timer)) = &mut self.idle_timeout else { return Poll::Pending };
-        if timer.deadline() < at + *span {
-            timer.as_mut().reset(at + *span);
+        let Some(span) = self.idle_timeout else { return Poll::Pending };
+        let deadline = self.activity.at() + span;
+        let timer = self.timer.get_or_insert_with(|| Box::pin(sleep_until(deadline)));
+        if timer.deadline() < deadline {
+            timer.as_mut().reset(deadline);
         }
         match timer.as_mut().poll(context) {
             Poll::Ready(()) => {

@@ -125,16 +125,20 @@ impl Telemetry {
         Some(self.trace.as_ref()?.call(&parts.method, upstream, &mut parts.headers))
     }
 
-    /// Measures a step, whatever its result. The caller pins it: an async function that takes a
-    /// future by value reserves space for it twice, and steps have kilobytes.
+    /// Measures a step that began at `since`, whatever its result. Moves `since` to its end, where the
+    /// next step begins.
+    ///
+    /// The caller pins the step: an async function that takes a future by value reserves space for it
+    /// twice, and steps have kilobytes.
     pub(crate) async fn timed<T>(
         &self,
         step: TimedStep,
+        since: &mut Instant,
         work: Pin<&mut impl Future<Output = T>>,
     ) -> T {
-        let began = Instant::now();
         let done = work.await;
-        let took = began.elapsed();
+        let began = std::mem::replace(since, Instant::now());
+        let took = *since - began;
         if let Some(metrics) = self.metrics() {
             metrics.step_ended(step, took);
         }

@@ -30,7 +30,7 @@ use crate::exchange::receipts::{self, Takeover};
 use crate::exchange::request::reply::Reply;
 use crate::fleet::resolution;
 use crate::records::intervention;
-use crate::records::label::{Label, Serial};
+use crate::records::label::Label;
 use crate::records::overload::ExecutionSlot;
 
 /// How long a reserve command whose reply was lost is retried.
@@ -181,7 +181,7 @@ pub(crate) async fn reserve_all(
 /// Checks the overload limits first, so that nothing is reserved that cannot be executed.
 async fn admit(keyed: &Keyed) -> Result<ExecutionSlot, ReserveError> {
     let overload = &keyed.buffered.context.gateway.overload;
-    if let Err(wait) = overload.scopes.may_add(&keyed.plan.primary.scope, Instant::now())
+    if let Err(wait) = overload.scopes.may_add(&keyed.plan.primary.scope)
         && !Box::pin(has_record(keyed)).await
     {
         return Err(ReserveError::TooManyKeys(wait));
@@ -212,8 +212,8 @@ struct Attempt<'a> {
     started: Instant,
     /// With a fence: a record that is reserved. Without: a command that may still be applied.
     to_release: Vec<(Identity, Option<Fence>)>,
-    /// The serial for the label of the next record.
-    serial: Option<Serial>,
+    /// The label of the next record.
+    label: Label,
     /// One for each record that was taken over.
     takeovers: Vec<Takeover>,
 }
@@ -227,7 +227,7 @@ impl<'a> Attempt<'a> {
             owner,
             started: Instant::now(),
             to_release: Vec::new(),
-            serial: receipts::new_serial(keyed),
+            label: Label { serial: receipts::new_serial(keyed), ..label_of(keyed) },
             takeovers: Vec::new(),
         }
     }
@@ -269,7 +269,7 @@ impl<'a> Attempt<'a> {
         self.to_release.push((identity, None));
         let (sent_at, mut backoff, mut may_be_applied) = (Instant::now(), BACKOFF, false);
         let result = loop {
-            let label = Label { serial: self.serial, ..label_of(keyed) }.to_stored();
+            let label = self.label.to_stored();
             let error = match store.reserve_labelled(&identity, event.clone(), label).await {
                 Ok(verdict) => break Ok(verdict),
                 Err(error) => error,
@@ -402,10 +402,10 @@ impl<'a> Attempt<'a> {
             ReserveError::of(&error)
         })?;
         let Some(takeover) = takeover else { return Ok(None) };
-        let serial = std::mem::replace(&mut self.serial, takeover.serial);
+        let serial = std::mem::replace(&mut self.label.serial, takeover.serial);
         let on_unknown = std::mem::replace(&mut self.on_unknown, OnUnknown::Retry);
         let verdict = self.send(planned, fingerprint).await;
-        (self.on_unknown, self.serial) = (on_unknown, serial);
+        (self.on_unknown, self.label.serial) = (on_unknown, serial);
         // A release would forget the earlier execution. Without a permit, the record's lease just ends.
         self.to_release.retain(|(other, _)| *other != identity);
         if matches!(verdict, Ok(ReserveVerdict::Proceed { .. })) {
@@ -420,7 +420,7 @@ impl<'a> Attempt<'a> {
         let (context, scope) = (&self.keyed.buffered.context, self.keyed.plan.primary.scope);
         context.gateway.overload.scopes.added(&scope, self.started);
         let lease = lease(context.guard());
-        let own = (self.takeovers.len() < records.len()).then_some(self.serial);
+        let own = (self.takeovers.len() < records.len()).then_some(self.label.serial);
         let serials = self.takeovers.iter().map(|takeover| takeover.serial).chain(own);
         let mut serials = serials.collect::<Option<Vec<_>>>().unwrap_or_default();
         serials.sort_unstable();
@@ -440,6 +440,7 @@ impl<'a> Attempt<'a> {
             lease_has_lapsed: false.into(),
             doubt: (!self.takeovers.is_empty()).then_some(UnknownReason::ConnectionLost),
             serials,
+            label: self.label.without_open_parts(),
         })
     }
 

@@ -55,13 +55,13 @@ impl Scopes {
     }
 
     /// Checks whether the scope may use a new key. The error is the time to wait.
-    pub(crate) fn may_add(&self, scope: &ScopeDigest, now: Instant) -> Result<(), Duration> {
+    pub(crate) fn may_add(&self, scope: &ScopeDigest) -> Result<(), Duration> {
         if self.interval.is_none() && self.live.is_none() {
             return Ok(());
         }
         let mut all = self.used.lock();
         let Some(used) = all.get_mut(scope) else { return Ok(()) };
-        let interval = self.interval.unwrap_or_default();
+        let (interval, now) = (self.interval.unwrap_or_default(), Instant::now());
         let early =
             (used.paid_until + interval).saturating_duration_since(now + BURST.max(interval));
         if !early.is_zero() {
@@ -150,7 +150,7 @@ mod tests {
     /// Adds keys until one is refused, and returns their number.
     fn take(scopes: &Scopes, scope: &ScopeDigest) -> usize {
         let now = Instant::now();
-        let more = || scopes.may_add(scope, now).map(|()| scopes.added(scope, now)).is_ok();
+        let more = || scopes.may_add(scope).map(|()| scopes.added(scope, now)).is_ok();
         (0..100).take_while(|_| more()).count()
     }
 
@@ -159,7 +159,7 @@ mod tests {
         let scopes = scopes(5, 0);
         assert_eq!(take(&scopes, &ONE), 5);
         assert_eq!(take(&scopes, &OTHER), 5, "each has its own");
-        let wait = scopes.may_add(&ONE, Instant::now()).expect_err("it has had its share");
+        let wait = scopes.may_add(&ONE).expect_err("it has had its share");
         tokio::time::advance(wait).await;
         assert_eq!(take(&scopes, &ONE), 1);
         tokio::time::advance(Duration::from_secs(60)).await;
@@ -171,13 +171,13 @@ mod tests {
         let scopes = scopes(0, 2);
         assert_eq!(take(&scopes, &ONE), 100, "what leaves no record is free");
         for _ in 0..2 {
-            assert_eq!(scopes.may_add(&ONE, Instant::now()), Ok(()));
+            assert_eq!(scopes.may_add(&ONE), Ok(()));
             scopes.recorded(&ONE, Duration::from_secs(3600));
         }
-        let wait = scopes.may_add(&ONE, Instant::now()).expect_err("two are on record");
+        let wait = scopes.may_add(&ONE).expect_err("two are on record");
         assert!(wait >= Duration::from_secs(3600), "{wait:?}");
-        assert_eq!(scopes.may_add(&OTHER, Instant::now()), Ok(()));
+        assert_eq!(scopes.may_add(&OTHER), Ok(()));
         tokio::time::advance(wait).await;
-        assert_eq!(scopes.may_add(&ONE, Instant::now()), Ok(()));
+        assert_eq!(scopes.may_add(&ONE), Ok(()));
     }
 }

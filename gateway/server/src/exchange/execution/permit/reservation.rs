@@ -20,7 +20,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::base::owner::prefix_of;
 use crate::exchange::gateway::Gateway;
 use crate::records::intervention::{self, Removal};
-use crate::records::label::Serial;
+use crate::records::label::{Label, Serial};
 use crate::records::overload::{Charge, ExecutionSlot, ScopeDigest, WritingTurn};
 use crate::telemetry::metrics::Violation;
 
@@ -62,6 +62,8 @@ pub(crate) struct Reservation {
     pub(crate) doubt: Option<UnknownReason>,
     /// With receipts: the serials of its records, if each has one.
     pub(crate) serials: Vec<Serial>,
+    /// The digests of its label, for the stored response.
+    pub(crate) label: Label,
 }
 
 /// One reserved record.
@@ -116,7 +118,7 @@ impl Reservation {
     }
 
     pub(super) fn set_lease_end(&self, at: Instant) {
-        if self.lease_ends.is_over() {
+        if at != self.lease_ends.at() && self.lease_ends.is_over() {
             self.lease_has_lapsed.store(true, Ordering::Relaxed);
         }
         self.lease_ends.set(at);

@@ -88,6 +88,7 @@ async fn reserved_after(gateway: &Arc<Gateway>, may_land_late: bool) -> Reserved
         slot: None,
         doubt: None,
         serials: Vec::new(),
+        label: Default::default(),
         memory: None,
         untimed_since: None,
         lease_has_lapsed: false.into(),
@@ -258,7 +259,7 @@ async fn the_timeout_of_a_call_ends_on_time_and_renews_the_lease_until_then() {
         let permit = reserved(&gateway).await;
         let (began, lease_ends) = (Instant::now(), permit.reservation().lease_ends.at());
         let permit = permit.dispatch(LEASE, lease_ends);
-        permit.renewing_timeout(timeout).await;
+        permit.renewing_timeout(Instant::now(), timeout).await;
         assert_eq!(began.elapsed(), timeout);
         assert_eq!(permit.reservation().lease_ends.at() > lease_ends, is_renewed, "{timeout:?}");
         assert!(!permit.reservation().lease_ends.is_over(), "{timeout:?}");
