@@ -26,8 +26,12 @@ fn is_hop_by_hop(name: &str) -> bool {
 /// It scans the few names that are present. Looking up each possible name costs several times more,
 /// and usually finds nothing.
 pub fn remove_all(headers: &mut HeaderMap, matches: impl Fn(&HeaderName) -> bool) {
-    let names: Vec<HeaderName> = headers.keys().filter(|name| matches(name)).cloned().collect();
-    for name in &names {
+    let mut names = headers.keys().filter(|name| matches(name)).cloned();
+    // Most messages have at most one, which needs no list.
+    let Some(first) = names.next() else { return };
+    let others: Vec<HeaderName> = names.collect();
+    headers.remove(first);
+    for name in others {
         headers.remove(name);
     }
 }

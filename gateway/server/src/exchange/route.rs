@@ -9,6 +9,7 @@ mod untrusted_proxy;
 use std::sync::Arc;
 
 use axum::body::Body;
+use http::uri::Authority;
 use http::{Request, header};
 use oncegate_http::{Interim, Peer, hops};
 use oncegate_policy::routes::{Mode, PolicySet, guarded_for_other_method};
@@ -20,7 +21,7 @@ use super::request::context::Context;
 use super::request::contract::ContractRequest;
 use super::request::protocol::Protocol;
 use super::request::reply::Reply;
-use super::request::target;
+use super::request::target::{self, lower_case};
 use super::request::telemetry::Telemetry;
 use crate::base::headers;
 use crate::base::problem::Problem;
@@ -49,8 +50,8 @@ pub(super) fn route(
 ) -> Routing {
     let (mut parts, body) = request.into_parts();
     headers::strip_gateway_only(&mut parts.headers);
-    let host = match lenient::repair(&mut parts).and_then(|()| head::check(&parts)) {
-        Ok(authority) => authority.map(|authority| authority.host().to_ascii_lowercase()),
+    let authority = match lenient::repair(&mut parts).and_then(|()| head::check(&parts)) {
+        Ok(authority) => authority,
         Err(problem) => {
             return Routing::Refused(Reply::problem(&gateway, None, None, &problem));
         }
@@ -59,7 +60,7 @@ pub(super) fn route(
         untrusted_proxy::report(&gateway, &parts.headers, &peer);
         hops::rewrite_forwarding(&mut parts, &peer, &gateway.trusted_proxies);
     }
-    let host_name = host.as_deref().unwrap_or("");
+    let host_name = &*lower_case(authority.as_ref().map_or("", Authority::host));
     let generation = gateway.generation_for(host_name, parts.method.as_str(), parts.uri.path());
     let found = target::find_route(&generation.policy, host_name, &mut parts);
     if matches!(found, Ok(None)) {

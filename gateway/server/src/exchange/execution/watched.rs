@@ -3,6 +3,7 @@
 //! A write is reported when it has ended, because one that the upstream refuses is no evidence. So of two attempts
 //! that overlap, the one that ends last counts as the retry.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,7 +23,7 @@ use crate::base::headers;
 use crate::base::pass_reason::PassReason;
 use crate::exchange::keys::lookup::Plan;
 use crate::exchange::request::context::Context;
-use crate::exchange::request::target::filed_path;
+use crate::exchange::request::target::{filed_path, lower_case};
 use crate::telemetry::metrics::{KeyMisuse, Miss};
 use crate::telemetry::misuse_detector::{
     BodyHasher, ExecutedWrite, KeyedWrite, RecordDigests, RetryCause, WriteHead, WriteKeys,
@@ -284,11 +285,11 @@ fn is_unguarded_on_purpose(route: &Route) -> bool {
 }
 
 /// In lower case, and without the port.
-fn host_of(parts: &Parts) -> String {
+fn host_of(parts: &Parts) -> Cow<'_, str> {
     let named = || parts.headers.get(header::HOST)?.to_str().ok();
     let host = parts.uri.host().or_else(named).unwrap_or_default();
     let without_port = host.rsplit_once(':').filter(|(_, port)| !port.ends_with(']'));
-    without_port.map_or(host, |(name, _)| name).to_ascii_lowercase()
+    lower_case(without_port.map_or(host, |(name, _)| name))
 }
 
 /// Whether a response shows an execution: a success, or the redirect after a form. Not if the API or an inner

@@ -1,6 +1,7 @@
 //! The spellings of a request's path. The head keeps the client's bytes, which go upstream. Plugins,
 //! keys and fingerprints get the spelling by which the route was found.
 
+use std::borrow::Cow;
 use std::fmt::Display;
 
 use http::Uri;
@@ -47,6 +48,14 @@ pub(crate) fn check_derived_key(parts: &Parts) -> Result<(), Problem> {
     let rule = "this route derives keys, so a path with `%2F`, `//`, `;`, `\\`, a control character or \
                 double encoding needs `ambiguous_paths = \"allow\"` in its policy";
     parts.extensions.get::<AmbiguousPath>().map_or(Ok(()), |_| Err(refusal(rule)))
+}
+
+/// A host as routes are matched with it. Most clients send it in lower case already.
+pub(crate) fn lower_case(host: &str) -> Cow<'_, str> {
+    match host.bytes().any(|byte| byte.is_ascii_uppercase()) {
+        true => host.to_ascii_lowercase().into(),
+        false => host.into(),
+    }
 }
 
 fn replace_path(parts: &mut Parts, path: String) -> Result<(), Problem> {
