@@ -85,7 +85,7 @@ async fn a_proxy_that_leaves_outcomes_unknown_is_named_until_it_says_what_it_has
     world.pay("c").await;
     assert_eq!(current_problem(gateway, PROXY).await["operation"], OPERATION);
     for said in [command(gateway, &["status"], &[]).out, keys(gateway, "unknown", &[]).out] {
-        assert!(said.contains("because nginx responded with 502"), "{said}");
+        assert!(said.contains("because nginx returned 502"), "{said}");
         assert!(said.contains("`Idempotency-Status: released`"), "{said}");
     }
 

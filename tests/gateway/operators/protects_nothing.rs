@@ -8,7 +8,7 @@ use oncegate_test_support::world::{KEY, payment};
 use oncegate_test_support::{Gateway, Policy, Request, Route, Store, StoreKind, Upstream, World};
 use serde_json::json;
 
-use crate::common::{current_problem, route_warnings};
+use crate::common::route_warnings;
 
 /// As the manual gives it.
 const WRITES_MIN: usize = 20;
@@ -43,15 +43,27 @@ async fn the_log_and_status_say_it_once_and_one_protected_write_ends_it() {
     repeat(gateway, WRITES_MIN, &keyless).await;
     let status = command(gateway, &["status"], &[]);
     let line = "\nwarning      create-payment: This route has protected none of its last 40 writes. \
-                They have no key that the plugin client-key finds.";
+                The plugin client-key finds no key in them.";
     assert!(status.code == Some(0) && status.out.contains(line), "{status:?}");
     assert_eq!(gateway.log().matches(LOGGED).count(), 1, "{}", gateway.log());
 
     gateway.send(payment(KEY)).await.is_fresh(201);
-    repeat(gateway, WRITES_MIN - 1, &keyless).await;
     assert_eq!(route_warnings(gateway).await, [""; 0]);
+}
 
-    // The count begins at the last protected write.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clients_that_never_send_keys_raise_no_warning_beside_those_that_do() {
+    let policy =
+        |upstream: &Upstream| Policy::with(upstream).route(forwarding(OPERATION, PAYMENTS));
+    let world = World::start(StoreKind::Embedded, policy).await;
+    let (gateway, keyless) = (&world.gateway, Request::post(PAYMENTS).json("{}"));
+    for (number, run) in [9, 30, 2, 4 * 30 - 1].into_iter().enumerate() {
+        gateway.send(payment(number.to_string())).await.is_fresh(201);
+        repeat(gateway, run, &keyless).await;
+        assert_eq!(route_warnings(gateway).await, [""; 0]);
+    }
+
+    // This run is four times as long as any earlier one, so the keys have probably stopped arriving.
     repeat(gateway, 1, &keyless).await;
     assert_eq!(route_warnings(gateway).await, ["create-payment no-key"]);
 }
@@ -75,15 +87,45 @@ async fn after_a_restart_only_writes_that_had_keys_count_and_the_log_is_quiet_ab
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_thousand_writes_in_a_row_are_reported_whatever_their_paths() {
+async fn searches_never_count_however_many_they_are() {
     let policy =
         |upstream: &Upstream| Policy::with(upstream).route(forwarding("write", "/{*rest}"));
     let world = World::start(StoreKind::Embedded, policy).await;
-    world.send(Request::post("/users/ana").key(KEY)).await.is_fresh(201);
-    repeat(&world.gateway, 999, &Request::post("/users/ben")).await;
+    world.send(Request::post("/orders").key(KEY)).await.is_fresh(201);
+    repeat(&world.gateway, 1000, &Request::post("/search")).await;
     assert_eq!(route_warnings(&world.gateway).await, [""; 0]);
-    repeat(&world.gateway, 1, &Request::post("/users/ben")).await;
-    assert_eq!(current_problem(&world.gateway, "no-key").await["severity"], "warning");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_error_with_status_200_is_no_evidence() {
+    let policy = |upstream: &Upstream| {
+        let route = |name: &str| {
+            let route = forwarding(name, &format!("/{name}")).set("key", &format!("[{name:?}]"));
+            route.scope_header("X-Account").set("missing_scope", "\"forward\"")
+        };
+        Policy::with(upstream)
+            .plugin("graphql", "builtin:graphql", "{}")
+            .plugin("tools", "builtin:mcp", "{ tools = { pay = { derive = true } } }")
+            .route(route("graphql"))
+            .route(route("tools"))
+    };
+    let world = World::start(StoreKind::Embedded, policy).await;
+    let mutation = Request::post("/graphql").key(KEY).json(r#"{"query":"mutation { pay }"}"#);
+    let call = r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"guess"}}"#;
+    let call = Request::post("/tools").header("X-Account", "ana").json(call);
+    for (request, error) in [
+        (&mutation, r#"{"errors":[{"message":"not signed in"}],"data":{"pay":null}}"#),
+        (&call, r#"{"jsonrpc":"2.0","id":1,"error":{"code":-32602,"message":"no such tool"}}"#),
+        (&call, "data: {\"jsonrpc\":\"2.0\",\"id\":1,\"result\":{\"isError\":true}}\n\n"),
+    ] {
+        world.upstream.always(move |_| Reply::status(200).body(error));
+        repeat(&world.gateway, WRITES_MIN, request).await;
+        assert_eq!(route_warnings(&world.gateway).await, [""; 0], "{error}");
+    }
+    world.upstream.always(|_| Reply::status(200).json(r#"{"data":{"pay":1}}"#));
+    let answer = world.send(mutation).await;
+    assert_eq!(answer.headers.one("content-length"), Some("18"));
+    assert_eq!(route_warnings(&world.gateway).await, ["graphql unused-key-unread-header"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -236,7 +278,8 @@ async fn a_mistyped_issuer_is_named_and_its_correction_needs_an_overlap_only_bes
     let mistyped = |upstream: &Upstream| {
         right(upstream).to_string().replace(ISSUER, ISSUER.trim_end_matches('/'))
     };
-    let request = payment(KEY).header("Authorization", format!("Bearer {}", issuer.token("a")));
+    let signed = |it: Request| it.header("Authorization", format!("Bearer {}", issuer.token("a")));
+    let request = signed(payment(KEY));
     for has_records in [false, true] {
         let world = World::start(StoreKind::Embedded, mistyped).await;
         let gateway = &world.gateway;
@@ -251,7 +294,9 @@ async fn a_mistyped_issuer_is_named_and_its_correction_needs_an_overlap_only_bes
             gateway.reload_refused(right(&world.upstream), "overlap").await;
         } else {
             gateway.reload(right(&world.upstream)).await;
-            gateway.send(request.clone()).await.is_fresh(201);
+            let first = gateway.send(request.clone()).await;
+            gateway.send(request.clone()).await.is_replay_of(first.is_fresh(201));
+            gateway.send(signed(payment("another"))).await.is_fresh(201);
         }
     }
 }

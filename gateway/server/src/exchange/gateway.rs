@@ -42,7 +42,7 @@ use crate::telemetry::metrics::{Metrics, Miss};
 use crate::telemetry::misuse_detector::MisuseDetector;
 use crate::telemetry::plugin_watch::PluginWatch;
 use crate::telemetry::protected_endpoints::Endpoint;
-use crate::telemetry::protection_watch::{ProtectionWatch, is_expected};
+use crate::telemetry::protection_watch::ProtectionWatch;
 use crate::telemetry::proxy_watch::ProxyWatch;
 use crate::telemetry::recording::Recordings;
 use crate::telemetry::traces::Traces;
@@ -242,8 +242,9 @@ impl Gateway {
 
     /// Counts a write that the guarded route of this operation has not protected.
     pub(crate) fn write_missed(&self, operation: &Operation, endpoint: Endpoint, why: Miss) {
-        let is_expected = is_expected(&self.fleet.endpoints.known, operation, endpoint, why);
-        self.metrics.operation(operation.as_str()).missed.add(why, is_expected);
+        if self.fleet.endpoints.known.expects(operation, endpoint, why) {
+            self.metrics.operation(operation.as_str()).missed.add(why);
+        }
     }
 
     /// Counts and logs the failure of a plugin.

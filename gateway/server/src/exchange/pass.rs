@@ -66,9 +66,7 @@ async fn stream(
         send_stream(client, upstream, &parts, body, timeout).await
     };
     UpstreamSpan::end(traced, &sent);
-    if let Some(write) = watched {
-        write.ended(&sent);
-    }
+    let watched = watched.and_then(|write| write.ended(&sent));
     let response = match sent {
         Ok(response) => response,
         Err(error) => return failed(&context, error),
@@ -82,7 +80,9 @@ async fn stream(
         (true, None) => None,
     };
     match response {
-        Some(response) => Reply::plain(Outcome::Passed, response),
+        Some(response) => {
+            Reply::plain(Outcome::Passed, UnprotectedWrite::follow_response(watched, response))
+        }
         None => failed(&context, CallError::switched()),
     }
 }
@@ -160,11 +160,12 @@ async fn send_unprotected(
     let upstream = &context.route.upstream;
     let timeout = pin!(sleep(context.route.upstream_timeout));
     let sent = send(&context, &mut parts, buffered.body(), timeout, None).await;
-    if let Some(write) = watched {
-        write.ended(&sent);
-    }
+    let watched = watched.and_then(|write| write.ended(&sent));
     let reply = match sent {
-        Ok(response) => Reply::plain(Outcome::Unprotected, streamed_response(response, upstream)),
+        Ok(response) => {
+            let response = streamed_response(response, upstream);
+            Reply::plain(Outcome::Unprotected, UnprotectedWrite::follow_response(watched, response))
+        }
         Err(error) => return unprotected_error(&context, error),
     };
     match check(reply) {

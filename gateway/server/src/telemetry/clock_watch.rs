@@ -44,8 +44,9 @@ impl ClockWatch {
         let advice = match is_store_shared {
             true => "Synchronize the clocks of both machines, for example with NTP.",
             false => {
-                "Check this machine's clock. The embedded store's clock never goes back: it loses its lead only \
-                 while the gateway is stopped. Until then, use `oncegate keys resolve` for unknown outcomes."
+                "Check this machine's clock. The embedded store's clock never goes back, so the difference shrinks \
+                 only while the gateway is stopped. Until it is gone, resolve unknown outcomes one by one, with \
+                 `oncegate keys resolve`."
             }
         };
         Some(CurrentProblem::new(Severity::Warning, "clock-differs", evidence, advice))

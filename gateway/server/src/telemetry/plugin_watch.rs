@@ -69,11 +69,11 @@ fn problem(generation: &Generation, name: &str, failures: &Failures) -> Option<C
     let advice = match *reason {
         "overloaded" => "The gateway has too many plugin calls at once. Add CPU or gateways.",
         "timed-out" | "memory-limit" | "host-calls" => {
-            "Correct the plugin, or raise its limit in `[plugin_limits]` and restart. The log has the details \
-             under `a plugin failed`."
+            "Correct the plugin, or raise its limit in `[plugin_limits]` and restart. For details, search \
+             the log for `a plugin failed`."
         }
         _ => {
-            "Correct the plugin, or go back to its previous version. The log has the details under \
+            "Correct the plugin, or go back to its previous version. For details, search the log for \
              `a plugin failed`."
         }
     };

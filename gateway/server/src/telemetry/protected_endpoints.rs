@@ -3,15 +3,20 @@
 //! A search or a sign-in never has a key, and that is sound. An order that had a key yesterday and has none today
 //! is a problem. This filter tells the two apart. The store keeps a copy, so a restart does not forget it.
 //!
-//! In a full filter every endpoint seems to have been protected. That can raise a warning, and never hides one.
+//! Paths with names in them could fill the filter, and then every endpoint would seem to have been protected. So it
+//! stops learning endpoints when an eighth of its bits are set.
 
-use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, Ordering};
 
 use oncegate_core::Operation;
 use xxhash_rust::xxh3::xxh3_64_with_seed as hash;
 
-/// Stored filters have this size, and these hashes. Enough for about a thousand endpoints.
+use super::metrics::Miss;
+
+/// Stored filters have this size, and these hashes.
 const BYTES: usize = 4096;
+/// Enough for about 700 endpoints. One in 500 others is then mistaken for a known one.
+const BITS_SET_MAX: u32 = 4096;
 
 /// A digest of an operation, a method, and a path without its ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,12 +31,12 @@ impl Endpoint {
     }
 
     /// Stands for all endpoints of an operation.
-    pub(crate) fn any_of(operation: &Operation) -> Self {
+    fn any_of(operation: &Operation) -> Self {
         Self(hash(operation.as_str().as_bytes(), 0))
     }
 
     /// Stands for this endpoint if all its writes can be expected to have a key.
-    pub(crate) fn with_keys(self) -> Self {
+    fn with_keys(self) -> Self {
         Self(hash(b"keys", self.0))
     }
 
@@ -46,26 +51,46 @@ impl Endpoint {
 
 pub(crate) struct ProtectedEndpoints {
     bytes: Box<[AtomicU8]>,
+    bits_set: AtomicU32,
     /// Whether the store may lack one of the bits.
     pub(crate) is_unsaved: AtomicBool,
 }
 
 impl Default for ProtectedEndpoints {
     fn default() -> Self {
-        Self { bytes: (0..BYTES).map(|_| AtomicU8::new(0)).collect(), is_unsaved: false.into() }
+        let bytes = (0..BYTES).map(|_| AtomicU8::new(0)).collect();
+        Self { bytes, bits_set: 0.into(), is_unsaved: false.into() }
     }
 }
 
 impl ProtectedEndpoints {
-    pub(crate) fn contains(&self, endpoint: Endpoint) -> bool {
+    /// Remembers a protected write. `shows_keys` says that all writes to its endpoint can be expected to have a key.
+    pub(crate) fn learn(&self, operation: &Operation, endpoint: Endpoint, shows_keys: bool) {
+        self.add(Endpoint::any_of(operation));
+        if self.bits_set.load(Ordering::Relaxed) < BITS_SET_MAX {
+            self.add(endpoint);
+            if shows_keys {
+                self.add(endpoint.with_keys());
+            }
+        }
+    }
+
+    /// Whether a missed write counts: its route has protected such writes before, or has never protected any.
+    pub(crate) fn expects(&self, operation: &Operation, endpoint: Endpoint, why: Miss) -> bool {
+        let lacks_key = matches!(why, Miss::NoKey | Miss::NoForm | Miss::UnlistedCall);
+        self.contains(if lacks_key { endpoint.with_keys() } else { endpoint })
+            || !self.contains(Endpoint::any_of(operation))
+    }
+
+    fn contains(&self, endpoint: Endpoint) -> bool {
         endpoint.bits().iter().all(|(at, mask)| self.bytes[*at].load(Ordering::Relaxed) & mask != 0)
     }
 
     /// For a known endpoint, this only reads.
-    pub(crate) fn add(&self, endpoint: Endpoint) {
+    fn add(&self, endpoint: Endpoint) {
         if !self.contains(endpoint) {
             for (at, mask) in endpoint.bits() {
-                self.bytes[at].fetch_or(mask, Ordering::Relaxed);
+                self.set(at, mask);
             }
             self.is_unsaved.store(true, Ordering::Release);
         }
@@ -74,9 +99,14 @@ impl ProtectedEndpoints {
     /// Adds the endpoints of a stored filter, and returns all. A value of another size is ignored.
     pub(crate) fn merge(&self, stored: Option<&[u8]>) -> Vec<u8> {
         let stored = stored.filter(|stored| stored.len() == BYTES).unwrap_or(&[0; BYTES]);
-        let merge =
-            |(own, other): (&AtomicU8, &u8)| own.fetch_or(*other, Ordering::Relaxed) | other;
-        self.bytes.iter().zip(stored).map(merge).collect()
+        stored.iter().enumerate().map(|(at, mask)| self.set(at, *mask)).collect()
+    }
+
+    /// Returns the new value of the byte.
+    fn set(&self, at: usize, mask: u8) -> u8 {
+        let before = self.bytes[at].fetch_or(mask, Ordering::Relaxed);
+        self.bits_set.fetch_add((mask & !before).count_ones(), Ordering::Relaxed);
+        before | mask
     }
 }
 
@@ -85,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_endpoint_is_found_with_any_id_also_in_a_stored_copy() {
+    fn an_endpoint_is_found_with_any_id_in_a_stored_copy_and_not_in_a_flooded_filter() {
         let operation = Operation::parse("write").expect("a name");
         let endpoint = |method, path| Endpoint::of(&operation, method, path);
         let (first, second) = (ProtectedEndpoints::default(), ProtectedEndpoints::default());
@@ -95,5 +125,8 @@ mod tests {
         assert!(second.contains(endpoint("POST", "/orders/ord_9x/refunds")));
         assert!(!second.contains(endpoint("PUT", "/orders/17/refunds")));
         assert!(!second.contains(endpoint("POST", "/orders/search")));
+
+        (0..100_000).for_each(|name| first.learn(&operation, Endpoint(name).with_keys(), true));
+        assert!(!first.expects(&operation, endpoint("POST", "/orders/search"), Miss::NoKey));
     }
 }

@@ -7,20 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use oncegate_admin_api::internal::{CurrentProblem, Severity};
-use oncegate_core::Operation;
 use oncegate_policy::definitions::AuthMethod;
 use oncegate_policy::routes::{Guard, Mode, PolicySet, Route};
 use parking_lot::Mutex;
 
 use super::metrics::{Metrics, Miss, MissedWrites};
-use super::protected_endpoints::{Endpoint, ProtectedEndpoints};
 use crate::rules::epoch::describe_scope;
 use crate::rules::generation::Generation;
 
-/// A route is reported when it has missed this many writes that it was expected to protect.
-const EXPECTED_WRITES_MIN: u64 = 20;
-/// Or this many others, because a path with a name in it looks like a new endpoint each time.
-const OTHER_WRITES_MIN: u64 = 1000;
 /// The pause between two checks for the log.
 pub(crate) const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// How a plugin begins the reason of a bypass for a call that its configuration does not name.
@@ -28,10 +22,12 @@ const UNLISTED: &str = "unlisted";
 /// The advice for writes that are unprotected on purpose.
 pub(super) const IF_INTENDED: &str = "If they need no protection, add a route without `key` that lists their \
     `methods` and `path`.";
-
+pub(super) const CORRECT_SCOPE: &str = "Check that no proxy removes it, or correct `scope`.";
+pub(super) const LIST_CALL: &str =
+    "Add its name to the plugin's `config`, with `false` if it only reads.";
 /// Follows advice that can change how requests find their records.
 pub(super) const WITH_OVERLAP: &str =
-    "If the reload then needs an `overlap`, it prints the command that adds one.";
+    "If the change needs an `overlap`, the reload prints the command that adds it.";
 
 /// A route that protects nothing.
 pub(crate) struct UnprotectedRoute {
@@ -62,7 +58,7 @@ impl ProtectionWatch {
         let mut period = self.0.lock();
         if *period.generation.get_or_insert(generation.number) < generation.number {
             *period = Period { generation: Some(generation.number), logged: BTreeSet::new() };
-            metrics.each_missed(|_, missed| missed.reset());
+            metrics.each_missed(|_, missed| _ = missed.reset());
         }
         let (policy, mut found) = (&generation.policy, BTreeMap::new());
         metrics.each_missed(|operation, missed| {
@@ -76,23 +72,6 @@ impl ProtectionWatch {
         }
         found.into_values().collect()
     }
-}
-
-/// Whether a route was expected to protect a write that it has missed: it has protected such writes before, or has
-/// never protected any.
-pub(crate) fn is_expected(
-    known: &ProtectedEndpoints,
-    operation: &Operation,
-    endpoint: Endpoint,
-    why: Miss,
-) -> bool {
-    let endpoint = match why {
-        Miss::NoKey | Miss::NoForm | Miss::UnlistedCall => endpoint.with_keys(),
-        Miss::NoCaller | Miss::UnlistedMethod | Miss::OtherPath | Miss::NotAuthenticated => {
-            endpoint
-        }
-    };
-    known.contains(endpoint) || !known.contains(Endpoint::any_of(operation))
 }
 
 /// Why a write was not protected, from the reason of its outcome and the attributes that the plugins have set.
@@ -120,25 +99,19 @@ fn finding_of(
     operation: &str,
     missed: &MissedWrites,
 ) -> Option<(usize, UnprotectedRoute)> {
-    let ((expected, cause), (others, other_cause)) = (missed.read(true), missed.read(false));
-    let (severity, cause) = match (expected, others) {
-        (EXPECTED_WRITES_MIN.., _) => (Severity::Critical, cause),
-        (_, OTHER_WRITES_MIN..) => (Severity::Warning, other_cause),
-        (_, _) => return None,
-    };
+    let (writes, cause) = missed.unusual_run()?;
     let (position, route, guard) = policy.routes.iter().enumerate().find_map(|(at, route)| {
         let guard = route.guard.as_ref().filter(|guard| guard.mode == Mode::Enforce)?;
         (route.operation.as_str() == operation).then_some((at, route, guard))
     })?;
     let (seen, advice) = describe(cause, policy, (route, guard), missed);
-    let writes = expected + others;
     let evidence = format!("This route has protected none of its last {writes} writes. {seen}");
-    let problem =
-        CurrentProblem::new(severity, cause.as_str(), evidence, advice).of_route(operation);
+    let problem = CurrentProblem::new(Severity::Critical, cause.as_str(), evidence, advice)
+        .of_route(operation);
     Some((position, UnprotectedRoute { operation: operation.to_owned(), problem }))
 }
 
-/// What the writes have in common, and the advice. Both have only text from the policies, and a checked prefix.
+/// What the writes have in common, and the advice. Of a request, they contain only a checked prefix.
 fn describe(
     cause: Miss,
     policy: &PolicySet,
@@ -148,35 +121,26 @@ fn describe(
     let plugins = guard.plugins.join(" or ");
     match cause {
         Miss::NoKey => (
-            format!("They have no key that the plugin {plugins} finds."),
+            format!("The plugin {plugins} finds no key in them."),
             format!(
                 "Check that the clients send one and that no proxy removes it, or correct `key`. {WITH_OVERLAP} \
                  {IF_INTENDED}"
             ),
         ),
-        Miss::NoCaller => (
-            format!("They name no caller: the route looks for {}.", describe_scope(&guard.scope)),
-            format!(
-                "Check that no proxy removes it, or correct `scope`. {WITH_OVERLAP} {IF_INTENDED}"
-            ),
-        ),
+        Miss::NoCaller => {
+            (lacks_caller(guard), format!("{CORRECT_SCOPE} {WITH_OVERLAP} {IF_INTENDED}"))
+        }
         Miss::UnlistedMethod => (
-            format!(
-                "They have a method that is not listed: the route takes only {}.",
-                route.matcher.methods.join(", ")
-            ),
-            format!("Correct `match.methods`. {IF_INTENDED}"),
+            format!("Their method is not one of {}.", route.matcher.methods.join(", ")),
+            format!("Add it to `match.methods`. {IF_INTENDED}"),
         ),
         Miss::OtherPath => {
             let prefix = missed.prefix.lock().clone();
             (format!("Their path has the prefix `{prefix}`."), prefix_advice(route, &prefix))
         }
-        Miss::UnlistedCall => (
-            format!("They call a method or tool that is not listed in the plugin {plugins}."),
-            "Add its name there, with `false` if it only reads.".to_owned(),
-        ),
+        Miss::UnlistedCall => (unlisted_call(guard), LIST_CALL.to_owned()),
         Miss::NoForm => (
-            "They have no key, and are no forms that a browser submits.".to_owned(),
+            "They have no key, and are not form submissions from a browser.".to_owned(),
             format!("With `only_forms = true`, calls from scripts must send a key. {IF_INTENDED}"),
         ),
         Miss::NotAuthenticated => (
@@ -184,6 +148,20 @@ fn describe(
             auth_advice(policy, guard),
         ),
     }
+}
+
+pub(super) fn lacks_caller(guard: &Guard) -> String {
+    format!(
+        "They do not identify their caller: the route looks for {}.",
+        describe_scope(&guard.scope)
+    )
+}
+
+pub(super) fn unlisted_call(guard: &Guard) -> String {
+    format!(
+        "They call a method or tool that the plugin {} does not list.",
+        guard.plugins.join(" or ")
+    )
 }
 
 /// The advice for writes that `route` would take without this prefix.

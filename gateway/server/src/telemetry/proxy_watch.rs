@@ -6,8 +6,8 @@ use oncegate_admin_api::internal::{CurrentProblem, Severity};
 use oncegate_core::Operation;
 use parking_lot::Mutex;
 
-const ADVICE: &str = "Let the proxy add the header `Idempotency-Status: released` when it has sent nothing, so that \
-    such retries run. docs/guide/coming-from.md has the lines under \"Let the proxy say that nothing was sent\".";
+const ADVICE: &str = "Configure the proxy to add the header `Idempotency-Status: released` when it has not forwarded \
+    the request, so that retries can run. See docs/guide/coming-from.md#let-the-proxy-say-that-nothing-was-sent.";
 
 /// By operation.
 #[derive(Default)]
@@ -40,8 +40,8 @@ impl ProxyWatch {
             return None;
         };
         let evidence = format!(
-            "Outcomes are unknown because {name} responded with {status} instead of your API, and \
-             did not say whether it had sent the request."
+            "Outcomes are unknown because {name} returned {status} in place of a response from your API, and did \
+             not say whether it had forwarded the request."
         );
         let problem =
             CurrentProblem::new(Severity::Warning, "proxy-hides-outcome", evidence, ADVICE);

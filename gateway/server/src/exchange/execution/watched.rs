@@ -22,6 +22,7 @@ use parking_lot::Mutex;
 use crate::base::headers;
 use crate::base::pass_reason::PassReason;
 use crate::exchange::keys::lookup::Plan;
+use crate::exchange::receipts::is_result;
 use crate::exchange::request::context::Context;
 use crate::exchange::request::target::{filed_path, lower_case};
 use crate::telemetry::metrics::{KeyMisuse, Miss};
@@ -32,6 +33,9 @@ use crate::telemetry::misuse_detector::{
 use crate::telemetry::path_pattern::pattern_of;
 use crate::telemetry::protected_endpoints::Endpoint;
 use crate::telemetry::protection_watch::miss_for;
+
+/// A longer response is not parsed, and counts as a success.
+const ERROR_BYTES_MAX: usize = 4096;
 
 /// A write that has a reservation.
 pub(crate) struct ProtectedWrite {
@@ -59,10 +63,7 @@ impl ProtectedWrite {
             let (generation, retention) = (context.generation.number, plan.primary.retention);
             (keys, ExecutedWrite { body: body_digest(body), generation, retention, record })
         });
-        let has_calls =
-            |name: &String| context.generation.policy.properties_of(name).has_calls_in_body;
-        let shows_keys =
-            !guard.plugins.iter().any(has_calls) || parts.headers.keys().any(is_client_key);
+        let shows_keys = !has_calls_in_body(context) || parts.headers.keys().any(is_client_key);
         Self { keyed, shows_keys }
     }
 
@@ -79,11 +80,7 @@ impl ProtectedWrite {
         }
         if let Some(endpoint) = context.telemetry.endpoint() {
             let known = &context.gateway.fleet.endpoints.known;
-            known.add(Endpoint::any_of(context.operation()));
-            known.add(endpoint);
-            if self.shows_keys {
-                known.add(endpoint.with_keys());
-            }
+            known.learn(context.operation(), endpoint, self.shows_keys);
         }
         if !plan.is_derived {
             count_key_misuse(context, &parts.method, plan);
@@ -129,6 +126,8 @@ pub(crate) struct UnprotectedWrite {
     uri: Uri,
     /// Why its own route has not protected it. `None` if that route has no guard.
     miss: Option<Miss>,
+    /// The same, if the route was expected to protect it.
+    counted: Option<Miss>,
     /// The guarded route that would have taken it with another method.
     with_other_method: Option<Arc<Route>>,
     /// The guarded route that would have taken it without a prefix, and the length of that prefix.
@@ -170,13 +169,19 @@ impl UnprotectedWrite {
         }
         let found_key = context.telemetry.key_without_caller();
         let keys = WriteKeys::of(WriteHead { parts, found_key, is_protected: false });
-        let is_meant = miss.is_some() || with_other_method.is_some() || after_prefix.is_some();
+        let is_expected = |why| {
+            let endpoint = Endpoint::of(&route.operation, method, parts.uri.path());
+            context.gateway.fleet.endpoints.known.expects(&route.operation, endpoint, why)
+        };
+        let counted = miss.filter(|why| is_expected(*why));
+        let is_meant = counted.is_some() || with_other_method.is_some() || after_prefix.is_some();
         (is_meant || keys.is_some()).then(|| {
             Box::new(Self {
                 context: context.clone(),
                 method: parts.method.clone(),
                 uri: parts.uri.clone(),
                 miss,
+                counted,
                 with_other_method,
                 after_prefix,
                 keys: keys.map(|keys| (keys, Arc::default())),
@@ -206,12 +211,37 @@ impl UnprotectedWrite {
         })
     }
 
-    pub(crate) fn ended<B>(mut self: Box<Self>, sent: &Result<Response<B>, CallError>) {
+    /// Returns the write if its response can still turn out to be an error. Pass that to [`Self::follow_response`].
+    pub(crate) fn ended<B>(
+        mut self: Box<Self>,
+        sent: &Result<Response<B>, CallError>,
+    ) -> Option<Box<Self>> {
         let guard = self.context.route.guard.as_ref();
         self.has_run = Some(sent.as_ref().is_ok_and(|response| {
             let meaning = guard.map(|guard| guard.settle.meaning(response.status().as_u16()));
             meaning != Some(Meaning::Release) && has_run(response.status(), response.headers())
         }));
+        (self.has_run == Some(true) && has_calls_in_body(&self.context)).then_some(self)
+    }
+
+    /// GraphQL and JSON-RPC report errors with status 200. An error is short, so it is in the first piece.
+    pub(crate) fn follow_response(
+        mut write: Option<Box<Self>>,
+        response: Response<Body>,
+    ) -> Response<Body> {
+        if write.is_none() {
+            return response;
+        }
+        response.map(|body| {
+            Body::new(body.inspect_frame(move |frame| {
+                if let Some((mut write, piece)) = write.take().zip(frame.data_ref()) {
+                    // In an event stream, a field name precedes the JSON.
+                    let start = piece.iter().position(|byte| b"{[".contains(byte)).unwrap_or(0);
+                    write.has_run =
+                        Some(piece.len() > ERROR_BYTES_MAX || is_result(&piece[start..]));
+                }
+            }))
+        })
     }
 
     /// Counts it for each guarded route that should have protected it.
@@ -225,8 +255,8 @@ impl UnprotectedWrite {
                 why,
             )
         };
-        if let Some(why) = self.miss {
-            count(route, path, why);
+        if let Some(why) = self.counted {
+            gateway.metrics.operation(route.operation.as_str()).missed.add(why);
         }
         if let Some(meant) = &self.with_other_method {
             count(meant, path, Miss::UnlistedMethod);
@@ -277,6 +307,12 @@ impl Drop for UnprotectedWrite {
             );
         }
     }
+}
+
+/// Whether the route serves many calls on one path, as with GraphQL, MCP and JSON-RPC.
+fn has_calls_in_body(context: &Context) -> bool {
+    let mut plugins = context.route.guard.iter().flat_map(|guard| &guard.plugins);
+    plugins.any(|name| context.generation.policy.properties_of(name).has_calls_in_body)
 }
 
 /// An unguarded route that lists its methods shows that the operator has thought of its writes.

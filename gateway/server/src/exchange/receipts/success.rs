@@ -57,7 +57,8 @@ pub(super) async fn shows_success(
     pieces.filter_map(|piece| format.message(&piece)).any(|it| !it.is_empty() && is_result(&it))
 }
 
-fn is_result(message: &[u8]) -> bool {
+/// `false` for an error of GraphQL, JSON-RPC or an MCP tool.
+pub(crate) fn is_result(message: &[u8]) -> bool {
     if let Some(beginning) = message.get(..PARSED_BYTES_MAX) {
         let beginning = String::from_utf8_lossy(beginning);
         return !["\"errors\"", "\"error\"", "\"jsonrpc\""]

@@ -126,7 +126,7 @@ impl CompletionGuard {
             gateway.clock_watch.observe(fence, decision.at, decision.took);
         }
         if let Some(metrics) = telemetry.metrics().filter(|_| decision.identity.is_some()) {
-            metrics.missed.reset();
+            metrics.missed.end_run();
         } else if decision.outcome == Outcome::Invalid
             && let Some((reason, guard)) = decision.reason.zip(route.guard.as_ref())
             && let Some(why) = miss_for(reason, &decision.attributes, guard)

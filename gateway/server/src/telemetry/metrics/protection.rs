@@ -1,8 +1,12 @@
 //! Counts the writes that an operation has missed since its last protected one.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use parking_lot::Mutex;
+
+/// A run of missed writes is reported at this length, if it is also so many times as long as any earlier one.
+const RUN_MIN: u64 = 20;
+const TIMES_LONGEST: u64 = 4;
 
 /// Why a write was not protected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,7 +26,7 @@ pub(crate) enum Miss {
 }
 
 impl Miss {
-    pub(crate) const ALL: [Self; 7] = [
+    const ALL: [Self; 7] = [
         Self::NoKey,
         Self::NoCaller,
         Self::UnlistedMethod,
@@ -48,10 +52,11 @@ impl Miss {
 
 #[derive(Default)]
 pub(crate) struct MissedWrites {
-    /// By whether the route was expected to protect them, and then by [`Miss`].
-    counts: [[AtomicU64; Miss::ALL.len()]; 2],
-    /// Saves a protected write from reading all counts.
-    has_any: AtomicBool,
+    /// The length of the current run.
+    run: AtomicU64,
+    /// The longest run that a protected write has ended. Such runs are normal if only some clients send keys.
+    longest: AtomicU64,
+    by_cause: [AtomicU64; Miss::ALL.len()],
     /// Why a recent write was not authenticated, as a whole sentence.
     pub(crate) auth_failure: Mutex<&'static str>,
     /// The prefix of a recent write with [`Miss::OtherPath`], as a pattern.
@@ -59,24 +64,29 @@ pub(crate) struct MissedWrites {
 }
 
 impl MissedWrites {
-    pub(crate) fn add(&self, why: Miss, is_expected: bool) {
-        self.counts[usize::from(is_expected)][why as usize].fetch_add(1, Ordering::Relaxed);
-        self.has_any.store(true, Ordering::Relaxed);
+    pub(crate) fn add(&self, why: Miss) {
+        self.by_cause[why as usize].fetch_add(1, Relaxed);
+        self.run.fetch_add(1, Relaxed);
     }
 
-    /// Begins a new count. If nothing was missed, this only reads.
-    pub(crate) fn reset(&self) {
-        if self.has_any.load(Ordering::Relaxed) {
-            self.has_any.store(false, Ordering::Relaxed);
-            self.counts.iter().flatten().for_each(|count| count.store(0, Ordering::Relaxed));
+    /// A write was protected. If nothing was missed before it, this only reads.
+    pub(crate) fn end_run(&self) {
+        if self.run.load(Relaxed) > 0 {
+            self.longest.fetch_max(self.reset(), Relaxed);
         }
     }
 
-    /// How many there are, and their most frequent cause.
-    pub(crate) fn read(&self, is_expected: bool) -> (u64, Miss) {
-        let counts = &self.counts[usize::from(is_expected)];
-        let count = |why: &Miss| counts[*why as usize].load(Ordering::Relaxed);
-        let cause = Miss::ALL.into_iter().max_by_key(count).unwrap_or(Miss::NoKey);
-        (Miss::ALL.iter().map(count).sum(), cause)
+    /// Forgets the current run, and returns its length.
+    pub(crate) fn reset(&self) -> u64 {
+        self.by_cause.iter().for_each(|count| count.store(0, Relaxed));
+        self.run.swap(0, Relaxed)
+    }
+
+    /// The length and the most frequent cause of the current run, if that is unusually long.
+    pub(crate) fn unusual_run(&self) -> Option<(u64, Miss)> {
+        let run = self.run.load(Relaxed);
+        let count = |why: &Miss| self.by_cause[*why as usize].load(Relaxed);
+        let is_unusual = run >= RUN_MIN.max(TIMES_LONGEST * self.longest.load(Relaxed));
+        Some((run, Miss::ALL.into_iter().max_by_key(count)?)).filter(|_| is_unusual)
     }
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use http::{HeaderName, Method};
 use oncegate_admin_api::internal::{CurrentProblem, Severity};
 use oncegate_core::Operation;
-use oncegate_policy::routes::{Route, ScopeSource};
+use oncegate_policy::routes::Route;
 use parking_lot::Mutex;
 
 use super::executions::RetryCause;
@@ -14,30 +14,26 @@ use super::keys::recipe_for;
 use super::write::WriteKeys;
 use crate::rules::epoch::{describe_scope, format_time};
 use crate::telemetry::path_pattern::pattern_of;
-use crate::telemetry::protection_watch::{IF_INTENDED, WITH_OVERLAP, prefix_advice};
+use crate::telemetry::protection_watch::{
+    CORRECT_SCOPE, IF_INTENDED, LIST_CALL, WITH_OVERLAP, lacks_caller, prefix_advice, unlisted_call,
+};
 
 /// A warning ends after this time without a further write.
 const KEPT_FOR: Duration = Duration::from_secs(24 * 60 * 60);
-/// The latest different examples of one warning.
-const EXAMPLES_MAX: usize = 3;
-/// After the first examples, only one write in so many is described. The others are only counted.
+/// One write in so many becomes the example of its warning. The others are only counted.
 const DESCRIBED_ONE_IN: u64 = 16;
 /// The limit for a method or header name that an example takes from a request.
 const NAME_BYTES_MAX: usize = 48;
 
 #[derive(Default)]
-pub(crate) struct MissedRetries(Mutex<HashMap<(Operation, RetryCause), Tallies>>);
-
-#[derive(Default)]
-struct Tallies {
-    unused_keys: Option<Tally>,
-    retries: Option<Tally>,
-}
+pub(crate) struct MissedRetries(Mutex<HashMap<(Operation, RetryCause), Tally>>);
 
 struct Tally {
+    /// Whether it counts retries. They are the stronger evidence, so they replace a count of unused keys.
+    is_retry: bool,
     count: u64,
     last: SystemTime,
-    examples: Vec<String>,
+    example: String,
     advice: String,
 }
 
@@ -64,45 +60,42 @@ pub(super) struct Missed<'a> {
 
 impl MissedRetries {
     pub(super) fn add(&self, missed: &Missed<'_>, now: SystemTime) {
-        let (operation, cause) = (&missed.write.route.operation, missed.cause);
-        let mut all = self.0.lock();
-        let tallies = all.entry((operation.clone(), cause)).or_default();
-        let tally = if missed.is_retry { &mut tallies.retries } else { &mut tallies.unused_keys };
-        tally.take_if(|tally| tally.last + KEPT_FOR <= now);
-        let new = || Tally { count: 0, last: now, examples: Vec::new(), advice: String::new() };
-        let tally = tally.get_or_insert_with(new);
-        (tally.count, tally.last) = (tally.count + 1, now);
-        if tally.count < DESCRIBED_ONE_IN || tally.count.is_multiple_of(DESCRIBED_ONE_IN) {
-            let example = missed.example();
-            tally.examples.retain(|known| *known != example);
-            tally.examples.insert(0, example);
-            tally.examples.truncate(EXAMPLES_MAX);
-            tally.advice = missed.advice();
+        let Missed { write, cause, is_retry, .. } = *missed;
+        let new = || Tally {
+            is_retry,
+            count: 0,
+            last: now,
+            example: String::new(),
+            advice: String::new(),
+        };
+        let (operation, mut all) = (&write.route.operation, self.0.lock());
+        let tally = all.entry((operation.clone(), cause)).or_insert_with(new);
+        if tally.last + KEPT_FOR <= now || (is_retry && !tally.is_retry) {
+            *tally = new();
+        } else if tally.is_retry && !is_retry {
+            return;
         }
-        let is_first = tally.count == 1;
-        drop(all);
-        if is_first {
+        (tally.count, tally.last) = (tally.count + 1, now);
+        if tally.count % DESCRIBED_ONE_IN == 1 {
+            (tally.example, tally.advice) = (missed.example(), missed.advice());
+        }
+        if tally.count == 1 {
+            let what = tally.what();
+            drop(all);
             // The log takes nothing from a request.
-            let what = match missed.is_retry {
-                true => "a retry reached the API again",
-                false => "a write had a key, and was not protected",
-            };
-            tracing::warn!(%operation, cause = cause.as_str(), "{what}; `oncegate status` says what to change");
+            tracing::warn!(%operation, cause = cause.as_str(), "a {what}; `oncegate status` says what to change");
         }
     }
 
-    /// One problem for each operation and cause. A retry is the stronger evidence, so it replaces unused keys.
+    /// One problem for each operation and cause.
     pub(crate) fn problems(&self, now: SystemTime) -> Vec<CurrentProblem> {
         let all = self.0.lock();
-        let mut sorted: Vec<_> = all.iter().collect();
-        sorted.sort_by_key(|((operation, cause), _)| (operation.as_str(), *cause));
-        let is_recent = |tally: &&Tally| tally.last + KEPT_FOR > now;
-        let problems = sorted.into_iter().filter_map(|((operation, cause), tallies)| {
-            let retries = tallies.retries.as_ref().filter(is_recent);
-            let tally = retries.or(tallies.unused_keys.as_ref().filter(is_recent))?;
-            Some(tally.problem(*cause, retries.is_some()).of_route(operation.as_str()))
-        });
-        problems.collect()
+        let mut recent: Vec<_> = all.iter().filter(|(_, it)| it.last + KEPT_FOR > now).collect();
+        recent.sort_by_key(|((operation, cause), _)| (operation.as_str(), *cause));
+        recent
+            .iter()
+            .map(|((name, cause), it)| it.problem(*cause).of_route(name.as_str()))
+            .collect()
     }
 
     /// Call it when routes or plugins have changed: that may be the repair.
@@ -112,22 +105,23 @@ impl MissedRetries {
 }
 
 impl Tally {
-    fn problem(&self, cause: RetryCause, is_retry: bool) -> CurrentProblem {
-        let (code, what) = match (is_retry, self.count) {
-            (true, 1) => ("ran-twice", "retry reached the API again"),
-            (true, _) => ("ran-twice", "retries reached the API again"),
-            (false, 1) => ("unused-key", "write had a key or signature and ran unprotected"),
-            (false, _) => ("unused-key", "writes had a key or signature and ran unprotected"),
-        };
-        let evidence = format!(
-            "{} {what}, the last at {}. For example: {}.",
-            self.count,
-            format_time(self.last),
-            self.examples.join("; ")
-        );
-        let is_critical = is_retry && cause != RetryCause::Unguarded;
+    fn what(&self) -> &'static str {
+        match (self.is_retry, self.count) {
+            (true, 1) => "retry reached the API again",
+            (true, _) => "retries reached the API again",
+            (false, 1) => "write had a key or signature but ran unprotected",
+            (false, _) => "writes had a key or signature but ran unprotected",
+        }
+    }
+
+    fn problem(&self, cause: RetryCause) -> CurrentProblem {
+        let Self { is_retry, count, example, advice, .. } = self;
+        let (what, last) = (self.what(), format_time(self.last));
+        let evidence = format!("{count} {what}, most recently at {last}. For example: {example}.");
+        let is_critical = *is_retry && cause != RetryCause::Unguarded;
         let severity = if is_critical { Severity::Critical } else { Severity::Warning };
-        CurrentProblem::new(severity, &format!("{code}-{}", cause.as_str()), evidence, &self.advice)
+        let code = if *is_retry { "ran-twice" } else { "unused-key" };
+        CurrentProblem::new(severity, &format!("{code}-{}", cause.as_str()), evidence, advice)
     }
 }
 
@@ -148,7 +142,7 @@ impl Missed<'_> {
         let path = self.pattern(path);
         if let Some(recipe) = recipe {
             return format!(
-                "No route reads the id of these deliveries. If the policy has a route for this sender, correct its \
+                "No route reads the ID of these deliveries. If the policy has a route for this sender, correct its \
                  `path` or its plugin. Otherwise copy the plugin and the first route that \
                  `oncegate init {recipe} --upstream 127.0.0.1:3000 --output -` prints, and set \
                  `upstream = \"{}\"` and `path = \"{path}\"`. {WITH_OVERLAP}",
@@ -159,37 +153,32 @@ impl Missed<'_> {
             format!("match = {{ methods = [\"{}\"], path = \"{path}\" }}", self.method());
         let Some(guard) = &route.guard else {
             return format!(
-                "No guarded route takes these requests. To protect them, correct the `match` of a guarded \
+                "No guarded route matches these requests. To protect them, correct the `match` of a guarded \
                  route, or add a route with `key` and `{matching}`. {IF_INTENDED}"
             );
         };
-        let (scope, plugins) = (describe_scope(&guard.scope), guard.plugins.join(" or "));
-        match (self.cause, &guard.scope) {
+        match (self.cause, guard.scope.auth()) {
             (RetryCause::UnreadHeader | RetryCause::Unguarded, _) => format!(
-                "No plugin takes the key from that header. Correct the plugin {plugins}, or add one to \
-                 `key`, with `component = \"builtin:header-key\"` and `config = {{ header = \"{}\" }}`.",
+                "No plugin reads the key from that header. Correct the plugin {}, or add a plugin to `key`, \
+                 with `component = \"builtin:header-key\"` and `config = {{ header = \"{}\" }}`.",
+                guard.plugins.join(" or "),
                 self.header().as_deref().unwrap_or("NAME")
             ),
-            (RetryCause::UnlistedCall, _) => format!(
-                "They call a method or tool that the plugin {plugins} does not list. Add its name to the \
-                 plugin's `config`."
-            ),
+            (RetryCause::UnlistedCall, _) => format!("{} {LIST_CALL}", unlisted_call(guard)),
             (RetryCause::NoCaller, _) => format!(
-                "They name no caller: the route looks for {scope}. Check that no proxy removes it, or correct \
-                 `scope`. {WITH_OVERLAP} If they need no protection, such as a sign-in, add a route with \
-                 `{matching}` and without `key`."
+                "{} {CORRECT_SCOPE} {WITH_OVERLAP} If they need no protection, as with a sign-in, add a route \
+                 with `{matching}` and without `key`.",
+                lacks_caller(guard)
             ),
-            (RetryCause::OtherCaller, ScopeSource::Principal { auth, .. }) => format!(
-                "The caller changed between the attempts. Let `[auth.{auth}]` name the caller by a value \
-                 that stays the same, such as the claim `sub`."
+            (RetryCause::OtherCaller, Some(auth)) => format!(
+                "The caller changed between the attempts. Correct `[auth.{auth}]`: it must find the user in \
+                 these credentials, by a value that stays the same, such as the claim `sub`. {WITH_OVERLAP}"
             ),
-            (
-                RetryCause::OtherCaller,
-                ScopeSource::Header(_) | ScopeSource::Cookie { .. } | ScopeSource::Shared,
-            ) => format!(
-                "The caller changed between the attempts: the {scope} had another value, as after the \
-                 refresh of a token. Use a `scope` that stays the same, such as `scope = {{ auth = \"NAME\" }}`, \
-                 which `oncegate init --caller jwt` writes. {WITH_OVERLAP}"
+            (RetryCause::OtherCaller, None) => format!(
+                "The caller changed between the attempts: the {} had another value, as it has after a token \
+                 refresh. Use a `scope` that stays the same, such as `scope = {{ auth = \"NAME\" }}`, which \
+                 `oncegate init --caller jwt` writes. {WITH_OVERLAP}",
+                describe_scope(&guard.scope)
             ),
         }
     }
