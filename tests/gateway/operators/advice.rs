@@ -154,6 +154,38 @@ async fn an_authenticator_for_refreshed_tokens() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_corrected_authenticator_that_found_no_user() {
+    let me = Upstream::start().await;
+    me.always(|_| Reply::status(200).json(r#"{"id": "ana"}"#));
+    let policy = |upstream: &Upstream, field: &str| {
+        let route = lenient().set("scope", "{ auth = \"users\" }");
+        Policy::with(upstream)
+            .upstream("me", &[&me.url()])
+            .route(route.set("scope_fallback", "\"Authorization\""))
+            .section(&format!(
+                "[auth.users.forward]\nupstream = \"me\"\npath = \"/me\"\nheaders = [\"Authorization\"]\n\
+                 principal = \"json:{field}\"\n"
+            ))
+    };
+    let world = World::start(StoreKind::Embedded, |upstream| policy(upstream, "/user_id")).await;
+    let refreshes = AtomicUsize::new(0);
+    let write = |number| {
+        let token = format!("Bearer token-{}", refreshes.fetch_add(1, Ordering::Relaxed));
+        order(PAYMENTS, number).key(key(number)).header("Authorization", token)
+    };
+    advice(&world, "user-not-found", WRITES_MIN, write).await;
+    let notice = current_problem(&world.gateway, "user-not-found").await;
+    assert_eq!(notice["severity"], "notice", "partners with their own keys look the same");
+    world.gateway.until_logged("the authenticator finds no user").await;
+    let advice = advice(&world, "ran-twice-other-caller", 1, write).await;
+    assert!(advice.contains("Correct `[auth.users]`"), "{advice}");
+
+    world.gateway.reload_as_advised(policy(&world.upstream, "/id")).await;
+    assert_repaired(&world, write).await;
+    assert!(!world.gateway.status().await["problems"].to_string().contains("user-not-found"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_corrected_key_and_a_listed_method() {
     let mistyped =
         |upstream: &Upstream| usual(upstream).to_string().replace("Idempotency-Key", "X-Ordre");

@@ -32,8 +32,18 @@ const FILE_FAILS: &str = "See docs/operations/runbook.md#oncegatecredentialfilef
 type ProblemSource = fn(&Gateway, &Generation) -> Vec<CurrentProblem>;
 
 /// Problems of one severity are listed in this order, and those of routes after them.
-const SOURCES: &[ProblemSource] =
-    &[store, plugins, certificates, clock, unknown_outcomes, upstreams, fleet, reload, setup];
+const SOURCES: &[ProblemSource] = &[
+    store,
+    plugins,
+    certificates,
+    clock,
+    unknown_outcomes,
+    upstreams,
+    fleet,
+    reload,
+    setup,
+    authenticators,
+];
 
 /// All problems, worst first, and those that are also `route_warnings`.
 pub(super) fn current(
@@ -59,7 +69,7 @@ fn store(gateway: &Gateway, _: &Generation) -> Vec<CurrentProblem> {
     if !health.ready {
         let why = health.problem.as_deref().unwrap_or("no connection yet");
         let evidence = format!(
-            "The store is unavailable. Guarded requests are refused, unless their route forwards them: {why}"
+            "The store is unavailable. Guarded requests are refused, unless their route has `on_store_error = \"forward\"`. Cause: {why}"
         );
         all.push(CurrentProblem::new(Critical, "store-unavailable", evidence, STORE_AWAY));
     }
@@ -71,7 +81,7 @@ fn store(gateway: &Gateway, _: &Generation) -> Vec<CurrentProblem> {
             let advice = "See docs/operations/problems.md#the-store.";
             all.push(CurrentProblem::new(Warning, "store-at-risk", warning, advice));
         } else if process::started().elapsed().is_ok_and(|age| age < NEW_STORE_SHOWN_FOR) {
-            let advice = "That is normal at the first start. Otherwise, set `store.url` to the earlier store.";
+            let advice = "That is normal at the first startup. If the gateway has served before, set `store.url` to its previous store, and restart.";
             all.push(CurrentProblem::new(Notice, "store-new", warning, advice));
         }
     }
@@ -82,6 +92,15 @@ fn plugins(gateway: &Gateway, generation: &Generation) -> Vec<CurrentProblem> {
     gateway.plugin_watch.problems(generation)
 }
 
+/// Partners and guests look the same as users whom an authenticator misses, so this is only a notice. A retry that
+/// runs again for this reason is `ran-twice-other-caller`.
+fn authenticators(_: &Gateway, generation: &Generation) -> Vec<CurrentProblem> {
+    let names = generation.policy.auths.keys();
+    let found = names.filter_map(|name| generation.auth(name)?.finds_no_user());
+    let advice = "For the reason, search the log for `the authenticator finds no user`.";
+    found.map(|evidence| CurrentProblem::new(Notice, "user-not-found", evidence, advice)).collect()
+}
+
 fn certificates(gateway: &Gateway, _: &Generation) -> Vec<CurrentProblem> {
     let mut all = Vec::new();
     for certificate in super::certificates::status(gateway) {
@@ -89,7 +108,7 @@ fn certificates(gateway: &Gateway, _: &Generation) -> Vec<CurrentProblem> {
             let evidence = format!("The certificate {} {what}.", certificate.file);
             all.push(CurrentProblem::new(severity, code, evidence, advice));
         };
-        let renew = "Renew it. The gateway loads the new files by itself.";
+        let renew = "Renew it. The gateway reloads the files automatically.";
         match certificate.state {
             Some(CertificateState::Expired) => {
                 add(Critical, "certificate-expired", "has expired", renew)
@@ -108,8 +127,8 @@ fn certificates(gateway: &Gateway, _: &Generation) -> Vec<CurrentProblem> {
             Some(CertificateState::Valid | CertificateState::Other) | None => {}
         }
         if certificate.failed_renewal.is_some() {
-            let what = "has new files that cannot be used, so the former one still serves";
-            let advice = "Correct the files. The line `certificate` of `oncegate status` says what is wrong.";
+            let what = "has new files that cannot be used, so the gateway still serves the previous certificate";
+            let advice = "Correct the files. In the output of `oncegate status`, the line `certificate` says what is wrong.";
             add(Warning, "certificate-renewal-fails", what, advice);
         }
     }
@@ -133,8 +152,11 @@ fn unknown_outcomes(gateway: &Gateway, generation: &Generation) -> Vec<CurrentPr
     };
     let at_least = if current.is_complete { "" } else { "At least " };
     let expiry = totals.all.first_to_expire.and_then(|entry| format_timestamp(entry.expires_at));
-    let expiry =
-        expiry.map(|at| format!(" The first expires at {at}; a retry can then run again."));
+    let expiry = expiry.map(|at| {
+        format!(
+            " The first of these records expires at {at}, and after that a retry can run again."
+        )
+    });
     let evidence = format!("{at_least}{outcomes} unknown.{}", expiry.unwrap_or_default());
     let advice = "List them with `oncegate keys unknown`, and resolve them.";
     let mut all = vec![CurrentProblem::new(Warning, "unknown-outcomes", evidence, advice)];
@@ -152,7 +174,7 @@ fn upstreams(gateway: &Gateway, _: &Generation) -> Vec<CurrentProblem> {
             "The upstream `{name}` has unhealthy endpoints: {down} of {}.",
             endpoints.len()
         );
-        let advice = "Check that they run, and that the gateway can reach them.";
+        let advice = "Check that they are running, and that the gateway can reach them.";
         let severity = if down == endpoints.len() { Critical } else { Warning };
         Some(CurrentProblem::new(severity, "upstream-unhealthy", evidence, advice))
     });
@@ -162,10 +184,10 @@ fn upstreams(gateway: &Gateway, _: &Generation) -> Vec<CurrentProblem> {
 fn fleet(gateway: &Gateway, _: &Generation) -> Vec<CurrentProblem> {
     let (snapshot, mut all) = (gateway.fleet.membership.snapshot.load(), Vec::new());
     if snapshot.differences.iter().any(|difference| difference.can_run_twice) {
-        let evidence = "The gateways differ. A key can run twice.";
+        let evidence = "The gateways differ in a way that can let a request run twice.";
         all.push(CurrentProblem::new(Critical, "fleet-can-run-twice", evidence, FLEET_DIFFERS));
     } else if !snapshot.differences.is_empty() {
-        let advice = "That is normal during a deployment. Otherwise, give all the same version and policies.";
+        let advice = "That is normal during a deployment. Otherwise, give all gateways the same version and policies.";
         all.push(CurrentProblem::new(Notice, "fleet-differs", "The gateways differ.", advice));
     }
     let members = snapshot.member_list.listed();
@@ -174,7 +196,8 @@ fn fleet(gateway: &Gateway, _: &Generation) -> Vec<CurrentProblem> {
         1 => "1 gateway".to_owned(),
         count => format!("{count} gateways"),
     };
-    let advice = "Such a gateway was killed, hangs, or cannot reach the store. Check its log.";
+    let advice =
+        "A gateway goes silent if it is killed, hangs, or cannot reach the store. Check its log.";
     all.push(CurrentProblem::new(
         Notice,
         "gateway-silent",
@@ -187,12 +210,12 @@ fn fleet(gateway: &Gateway, _: &Generation) -> Vec<CurrentProblem> {
 fn reload(gateway: &Gateway, _: &Generation) -> Vec<CurrentProblem> {
     let problem = gateway.last_reload().and_then(|report| {
         if report.waits_until.is_some() {
-            let evidence = "A saved change would remove a guard. The guard counts until the wait is over.";
-            let advice = "If that is a mistake, restore the policy. If not, `oncegate reload` applies it now.";
+            let evidence = "A saved change would remove a guard. The guard stays in effect until the waiting period is over.";
+            let advice = "If that is a mistake, restore the policy. Otherwise, `oncegate reload` applies the change now.";
             return Some(CurrentProblem::new(Warning, "reload-waits", evidence, advice));
         }
-        let evidence = "The last reload was refused. The former policies still serve.";
-        let advice = "Correct what the report of that reload names, or undo the change.";
+        let evidence = "The last reload was refused. The previous policies are still in effect.";
+        let advice = "Correct the error that the reload reported, or undo the change.";
         report.error.map(|_| CurrentProblem::new(Warning, "reload-refused", evidence, advice))
     });
     Vec::from_iter(problem)

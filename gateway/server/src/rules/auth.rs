@@ -18,6 +18,7 @@ mod tenant;
 mod userinfo;
 pub(crate) mod webhook;
 
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Once};
 
 use http::HeaderValue;
@@ -33,6 +34,9 @@ use self::tenant::IgnoredClaim;
 pub(crate) use self::tenant::Tenant;
 use crate::base::problem::Problem;
 
+/// After so many credentials in a row without a user, an authenticator is in the list of current problems.
+const NOBODIES_REPORTED: u32 = 20;
+
 /// Whom an authenticator has found.
 #[derive(Clone, Debug)]
 pub(crate) struct Authenticated {
@@ -46,6 +50,8 @@ pub(crate) struct Authenticator {
     ignored_claim: IgnoredClaim,
     /// Logs the first credential that becomes its own caller.
     first_nobody: Once,
+    /// How many credentials have become their own caller since the last user, up to [`NOBODIES_REPORTED`].
+    nobodies: AtomicU32,
 }
 
 enum CallerCheck {
@@ -71,6 +77,7 @@ impl Authenticator {
             check,
             ignored_claim: IgnoredClaim::default(),
             first_nobody: Once::new(),
+            nobodies: AtomicU32::new(0),
         })
     }
 
@@ -91,6 +98,18 @@ impl Authenticator {
     /// A warning if tokens have named a tenant, and the policy does not say whether that counts.
     pub(crate) fn ignored_tenant(&self) -> Option<String> {
         self.ignored_claim.warning(&self.rule.name)
+    }
+
+    /// A notice if it has found no user in many credentials in a row, which `scope_fallback` has made the callers.
+    pub(crate) fn finds_no_user(&self) -> Option<String> {
+        (self.nobodies.load(Ordering::Relaxed) >= NOBODIES_REPORTED).then(|| {
+            format!(
+                "`[auth.{}]` has found no user in its last {NOBODIES_REPORTED} credentials, so each credential is \
+                 its own caller. That is normal for partners and guests. If they belong to users, correct the \
+                 authenticator, because a retry with a refreshed credential runs again.",
+                self.rule.name
+            )
+        })
     }
 
     /// The value of `WWW-Authenticate`.
@@ -158,11 +177,21 @@ impl Authenticator {
             CallerCheck::ClientCertificate => subject(parts).map(alone).map_err(nobody),
             CallerCheck::Forward(rule) => identification::ask(rule, parts, client, fallback).await,
         };
+        // The count is rarely written, so the cores do not compete for it.
+        let nobodies = self.nobodies.load(Ordering::Relaxed);
         match found {
-            Ok((principal, document)) => Ok(self.user(principal, &document)),
+            Ok((principal, document)) => {
+                if nobodies > 0 {
+                    self.nobodies.store(0, Ordering::Relaxed);
+                }
+                Ok(self.user(principal, &document))
+            }
             Err(Unidentified::Nobody(refusal))
                 if !identification::has_unlisted(&self.rule.proof, parts, fallback) =>
             {
+                if nobodies < NOBODIES_REPORTED {
+                    self.nobodies.fetch_add(1, Ordering::Relaxed);
+                }
                 self.first_nobody.call_once(|| {
                     tracing::info!(
                         auth = self.rule.name,

@@ -11,9 +11,8 @@ use crate::exchange::gateway::Gateway;
 use crate::rules::generation::Generation;
 
 const FALLEN_BACK: &str = "This route has fallen back from exactly once to at most once: its upstream \
-    answered with a success and did not confirm the receipt.";
-const RECEIPTS_ADVICE: &str =
-    "Repair the upstream. Then load the route once without `receipts`, and once more with it.";
+    returned a success, but did not confirm the receipt.";
+const RECEIPTS_ADVICE: &str = "Fix the upstream. Then reload the policy twice: first without `receipts` on this route, and then with it.";
 
 /// Each problem, and the same as an entry of `route_warnings`.
 pub(super) fn all(
@@ -84,7 +83,7 @@ fn mistaken_requests(generation: &Generation) -> Vec<(&str, &'static str, &'stat
                     operation,
                     "body-cut",
                     "reference/plugins.md#reading-the-body",
-                    format!("The plugin `{name}` has a mistake: {rule}."),
+                    format!("The plugin `{name}` has a bug: {rule}."),
                 ));
             }
         }
