@@ -59,7 +59,7 @@ for purpose; do
     docs) needed+=(python3-venv npm) ;;
     docs-test) needed+=(python3-venv curl openssl redis-server sqlite3 "$node" npm) ;;
     test)
-      needed+=(redis-server curl "$nginx" xz:xz-utils)
+      needed+=(redis-server curl faketime "$nginx" xz:xz-utils)
       needed+=("$postgres" /usr/sbin/pgbouncer:pgbouncer "${openssl[@]}")
       ;;
     api) needed+=(git python3) ;;

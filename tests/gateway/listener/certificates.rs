@@ -142,4 +142,14 @@ async fn a_directory_needs_one_certificate_at_startup_and_its_problems_are_liste
     let printed = command(&gateway, &["status"], &[]).out;
     assert!(printed.contains("(a.test): EXPIRED at 2020-01-01T00:00:00Z"), "{printed}");
     assert!(printed.contains("empty/fullchain.pem cannot be read"), "{printed}");
+
+    // The advice works.
+    assert!(printed.contains("Renew it.") && printed.contains("certificate-expired"), "{printed}");
+    let renewed = authority.identity_for("a", "a.test", VALID);
+    write_as_certbot(&directory.path().join("old"), &renewed);
+    until("the renewal", async || {
+        serves(&gateway, &authority, "a.test", &renewed).await.then_some(())
+    })
+    .await;
+    assert!(!command(&gateway, &["status"], &[]).out.contains("certificate-expired"));
 }

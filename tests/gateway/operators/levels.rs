@@ -3,7 +3,7 @@
 use oncegate_test_support::operator::command;
 use oncegate_test_support::wait::until;
 use oncegate_test_support::world::KEY;
-use oncegate_test_support::{Gateway, Policy, Request, Route, Store, Upstream, case};
+use oncegate_test_support::{Gateway, Policy, Reply, Request, Route, Store, Upstream, case};
 use serde_json::{Value, json};
 
 const GAUGE: &str = "oncegate_receipts_distrusted";
@@ -69,6 +69,15 @@ case!(on shared because "it needs two gateways",
             (levels(&first, "/status").await[1] == "exactly-once").then_some(())
         })
         .await;
+        upstream.always(|run| {
+            let receipt = run.headers.one("idempotency-receipt").expect("a receipt");
+            Reply::status(201).header("Idempotency-Receipt", receipt)
+        });
+        for key in ["b", "c"] {
+            let order = Request::post("/orders").key(key).json("{}");
+            let answer = second.send(order.clone()).await;
+            second.send(order).await.is_replay_of(answer.is_fresh(201));
+        }
         assert_eq!(second.status().await["route_warnings"], json!([]));
     }
 );

@@ -7,6 +7,7 @@ mod activity;
 mod admin;
 mod admin_api;
 mod advice;
+mod advice_for_setup;
 mod credential_files;
 mod fleet;
 mod key_list;
