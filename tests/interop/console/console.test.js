@@ -168,7 +168,7 @@ step("the upstream dies under many requests and a gateway is killed: the totals 
   world.payments.isHolding = false;
 
   await see(page, /1200 outcomes are unknown\./);
-  await see(page, /The first expires at \d{4}-.*; a retry can then run again/);
+  await see(page, /The first of these records expires at [^Z]*, and after that a retry can run again/);
   await see(page, "1 gateway went silent.");
   await look(page, "bad-day");
   await go(page, "Unknown");
@@ -236,7 +236,7 @@ step("one gateway gets another policy, and the fleet shows it", async (t) => {
   await seeRow(page, "Differences", /payments: retention(?!_).*2s at gateway-2.*Yes/);
   await seeRow(page, "Gateways", /gateway-2.*Running.*differs/);
   await go(page, "Overview");
-  await see(page, "The gateways differ.");
+  await see(page, "The gateways differ in a way that can let a request run twice.");
 });
 
 step("a route opens to show what it does", async (t) => {
@@ -434,7 +434,7 @@ step("a route that protects nothing, and one that has fallen back, say why", asy
   await seeRow(page, "Routes", /book-seat.*Fallen back to at most once/);
   await look(page, "levels");
   await go(page, "Overview");
-  await see(page, /add-tip: This route has protected none of its last 20 writes\. They name no caller: .* x-customer/);
+  await see(page, /add-tip: This route has protected none of its last 20 writes\. They do not identify their caller: .* x-customer/);
   await see(page, /book-seat: This route has fallen back .* did not confirm the receipt/);
   assert.equal(await page.getByText("has protected none").count(), 1);
   await look(page, "warnings");
@@ -452,7 +452,7 @@ step("a removed guard, a change that waits and an unused key are named", async (
   first.write({ more: open("/v2/{*rest}") });
   await until("the route is there", async () => (await first.get("routes?operation=open")).routes.length);
   for (const key of ["order-1", "order-2"]) await first.send("/v2/orders", key);
-  await see(page, /open: 2 writes had a key or signature and ran unprotected, .* POST \/v2\/orders with Idempotency-Key/);
+  await see(page, /open: 2 writes had a key or signature but ran unprotected, .* POST \/v2\/orders with Idempotency-Key/);
   first.write({ more: open("/v1/tips") });
   await page.getByRole("link", { name: "See which" }).click();
   await see(page, "would lose its guard");

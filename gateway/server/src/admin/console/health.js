@@ -1,7 +1,7 @@
 // What is wrong now, and the tables of operations and upstream endpoints. The overview and a route's
 // page show them.
 
-import { count, millis, plural, rate, sum } from "./format.js";
+import { count, exact, millis, plural, rate, sum } from "./format.js";
 import { badge, code, el, hint, notice, table } from "./page.js";
 import { outcome, requestsIn, seriesOf } from "./words.js";
 
@@ -26,11 +26,16 @@ const SEVERITIES = { critical: ["bad", "Critical"], warning: ["note", "Warning"]
 
 const withCode = (text) => text.split("`").map((part, at) => (at % 2 ? code(part) : part));
 
+/** Some evidence is a message of the store, which has neither a capital letter nor a full stop. */
+const asSentence = (text) => text.replace(/^[a-z](?=[a-z]* )/, (first) => first.toUpperCase()).replace(/\.?$/, ".");
+
+const inLocalTime = (text) => text.replace(/\d{4}-\d\d-\d\dT[\d:.]+Z/g, (time) => exact(time));
+
 function banner({ code: name, severity, operation, evidence, advice }) {
   const [kind, label] = SEVERITIES[severity];
   return notice(kind,
-    el("p", {}, el("strong", {}, `${label}: `, operation && [routeLink(operation), ": "]),
-      withCode(evidence.endsWith(".") ? evidence : `${evidence}.`)),
+    el("p", {}, el("strong", {}, label, operation && [" for route ", routeLink(operation)], ": "),
+      withCode(asSentence(inLocalTime(evidence)))),
     el("p", {}, withCode(advice), " ", DETAILS[name] && [link(...DETAILS[name]), " "], el("small", {}, `(${name})`)));
 }
 
@@ -58,7 +63,8 @@ export function problems(activity, totals, fleet, status) {
   if (status.data?.draining) say("note", "This gateway is shutting down.", "It finishes its running requests.");
   const outcomes = activity.data?.last_minute.outcomes ?? {};
   const failed = requestsIn(outcomes, "failed");
-  if (failed && !found.length) say("note", `${plural(failed, "request")} failed in the last minute.`);
+  const isExplained = found.some((banner) => banner.matches(".bad, .note"));
+  if (failed && !isExplained) say("note", `${plural(failed, "request")} failed in the last minute.`);
   if (!found.length && [activity, totals, fleet, status].every(({ data, error }) => data && !error)) {
     say("good", "No problems.", "The store responds, no outcome is unknown, and the gateways agree.");
   }
