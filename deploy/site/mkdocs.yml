@@ -112,6 +112,10 @@ plugins:
         operations/postgres.md#make-a-backup: operations/backup.md#back-up-postgresql
         operations/postgres.md#restore-it: operations/backup.md#restore-postgresql
         operations/postgres.md#who-else-can-read-the-answers: operations/postgres.md#who-else-can-read-the-responses
+        operations/ran-twice.md#the-answer-has-no-idempotency-status: operations/ran-twice.md#the-response-has-no-idempotency-status
+        operations/ran-twice.md#the-answer-says-fresh-both-times: operations/ran-twice.md#the-response-says-fresh-both-times
+        operations/ran-twice.md#the-answer-says-unprotected: operations/ran-twice.md#the-response-says-unprotected
+        operations/ran-twice.md#the-first-answer-says-released: operations/ran-twice.md#the-first-response-says-released
         operations/redis.md#a-former-primary-returns: reference/redis-store.md#a-former-primary-returns
         operations/redis.md#backup-and-restore: operations/backup.md#redis
         operations/redis.md#batches: reference/redis-store.md#batches
@@ -144,10 +148,10 @@ plugins:
         operations/troubleshooting.md#a-retry-gets-422: reference/error-codes.md#key-reused
         operations/troubleshooting.md#a-retry-runs-again: operations/ran-twice.md
         operations/troubleshooting.md#requests-get-503: reference/error-codes.md#store-unavailable
-        operations/troubleshooting.md#the-answer-has-no-idempotency-status: operations/ran-twice.md#the-answer-has-no-idempotency-status
-        operations/troubleshooting.md#the-answer-says-fresh-both-times: operations/ran-twice.md#the-answer-says-fresh-both-times
-        operations/troubleshooting.md#the-answer-says-unprotected: operations/ran-twice.md#the-answer-says-unprotected
-        operations/troubleshooting.md#the-first-answer-says-released: operations/ran-twice.md#the-first-answer-says-released
+        operations/troubleshooting.md#the-answer-has-no-idempotency-status: operations/ran-twice.md#the-response-has-no-idempotency-status
+        operations/troubleshooting.md#the-answer-says-fresh-both-times: operations/ran-twice.md#the-response-says-fresh-both-times
+        operations/troubleshooting.md#the-answer-says-unprotected: operations/ran-twice.md#the-response-says-unprotected
+        operations/troubleshooting.md#the-first-answer-says-released: operations/ran-twice.md#the-first-response-says-released
         operations/troubleshooting.md#the-gateway-cannot-reach-your-api: reference/error-codes.md#upstream-unreachable
         operations/troubleshooting.md#the-gateway-refuses-a-request: reference/error-codes.md#all-codes
         operations/troubleshooting.md#the-gateway-sent-it-once-but-your-api-got-it-twice: operations/ran-twice.md#the-gateway-sent-it-once-but-your-api-got-it-twice
