@@ -1,13 +1,14 @@
 #!/usr/bin/env bash
 # Instructions for one call of each part that `benches/parts.rs` measures without running a plugin, and
 # for whole requests in the gateway of `make build`, beside the numbers that are kept in `instructions.txt`.
-# Fails when one takes over a tenth more than that, or when a receipt adds over 5 % to a first execution.
+# A request has two more numbers there: its allocations, and its clock reads.
+# Fails when a number is over a tenth higher than that, or when a receipt adds over 5 % to a first execution.
 # `instructions.sh keep` writes the numbers anew.
 #
 # For a part, two runs with different numbers of calls are subtracted, so that the start does not count.
 # Parts vary by up to 3 %, since maps have other seeds in every process. Requests vary by up to 5 % on a
-# busy machine, because of timers. valgrind shows every program the same processor, so the model hardly
-# matters; the compiler does, and rust-toolchain.toml pins it.
+# busy machine, because of timers, and their clock reads by more. valgrind shows every program the same
+# processor, so the model hardly matters; the compiler does, and rust-toolchain.toml pins it.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -51,18 +52,23 @@ if [ "${1:-}" = keep ]; then
   echo "instructions: kept in $kept"
 fi
 echo "$measured" | awk -v tolerance=$tolerance_percent -v receipt_max=$receipt_percent_max '
-  NR == FNR { kept[$1] = $2; next }
-  { now[$1] = $2 }
-  !kept[$1] {
-    printf "%-24s %7d instructions, none kept\n", $1, $2
-    new = new " " $1
-    next
-  }
+  BEGIN { split("instructions,allocations,clock reads", counted, ",") }
+  NR == FNR { for (n = 2; n <= NF; n++) kept[$1, n] = $n; next }
   {
-    more = 100 * ($2 / kept[$1] - 1)
-    printf "%-24s %7d instructions, kept %7d, %+.1f %%\n", $1, $2, kept[$1], more
-    if (more > tolerance) costly = costly " " $1
-    if (more < -tolerance) cheap = cheap " " $1
+    now[$1] = $2
+    for (n = 2; n <= NF; n++) {
+      what = counted[n - 1]
+      printf "%-24s %7d %-12s ", (n == 2 ? $1 : ""), $n, what
+      if (!kept[$1, n]) {
+        print "none kept"
+        new = new " " $1 " (" what ")"
+        continue
+      }
+      more = 100 * ($n / kept[$1, n] - 1)
+      printf "kept %7d, %+.1f %%\n", kept[$1, n], more
+      if (more > tolerance) costly = costly " " $1 " (" what ")"
+      if (more < -tolerance) cheap = cheap " " $1 " (" what ")"
+    }
   }
   END {
     renew = "`make bench-instructions KEEP=keep`"

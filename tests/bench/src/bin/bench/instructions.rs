@@ -1,4 +1,5 @@
-//! Counts the CPU instructions of whole requests with valgrind, in all threads of a gateway.
+//! Counts the CPU instructions, allocations and clock reads of whole requests with valgrind, in all threads
+//! of a gateway. Those of its libraries are included.
 //!
 //! Requests are sequential, so each takes the same steps on any machine. Timers can only add to a count, so
 //! the minimum of several turns is used.
@@ -22,14 +23,19 @@ const ONE_BY_ONE: &str = "--connections 1 --seconds 300";
 const RUNNING: &str = "--keys known --known 1 --path /slowest?seconds=600";
 
 /// Name, arguments of `loadgen`, and the status of the answers. `TURN` makes keys new.
-const KINDS: [(&str, &str, u16); 6] = [
+const KINDS: [(&str, &str, u16); 7] = [
     ("passed_through", "--path /open", 200),
     ("first", "--keys fresh --label TURN", 200),
+    ("form", "--keys fresh --label TURN --body form", 200),
     ("with_receipt", "--keys fresh --label TURN --path /receipts", 200),
     ("by_plugin", "--keys fresh --label TURN --path /by-plugin", 200),
     ("replay", "--keys known --known 1", 200),
     ("in_progress", RUNNING, 409),
 ];
+
+/// How the names of the counted functions end. A buffer that grows counts as an allocation.
+const ALLOCATING: [&str; 3] = ["__rust_alloc", "__rust_alloc_zeroed", "__rust_realloc"];
+const READING_CLOCK: [&str; 1] = ["clock_gettime"];
 
 const SETTINGS: &[(&str, &str)] = &[
     // valgrind cannot reserve the address space for more instances.
@@ -53,7 +59,13 @@ pub(crate) fn print(scratch: &Path) -> Result<()> {
             + "receipts = true\n"),
         upstream_fields: "connect_timeout = \"30s\"\n",
         environment: SETTINGS,
-        under: &["valgrind", "--tool=callgrind", "--instr-atstart=no", &to_file],
+        under: &[
+            "valgrind",
+            "--tool=callgrind",
+            "--instr-atstart=no",
+            "--compress-strings=no",
+            &to_file,
+        ],
         ..Setup::default()
     };
     let gateway = &gateway::start(&setup, upstream.address, scratch)?;
@@ -64,16 +76,19 @@ pub(crate) fn print(scratch: &Path) -> Result<()> {
     tell_valgrind(gateway, "instrumentation on")?;
     let mut dumps = 0;
     for (name, load, status) in KINDS {
-        let mut least = u64::MAX;
+        let mut least = [u64::MAX; 3];
         for _ in 0..TURNS {
             dumps += 1;
             let load = load.replace("TURN", &dumps.to_string());
             let load = format!("{load} {ONE_BY_ONE} --requests {REQUESTS}");
             LoadRun::start(gateway, &load)?.answered(status).context(name)?;
             tell_valgrind(gateway, "dump")?;
-            least = least.min(total(&format!("{counts}.{dumps}"))?);
+            let counted = counts_in(&format!("{counts}.{dumps}"))?;
+            least = std::array::from_fn(|n| least[n].min(counted[n]));
         }
-        println!("request::{name} {}", least / REQUESTS);
+        let [instructions, allocations, clock_reads] =
+            least.map(|count| (count + REQUESTS / 2) / REQUESTS);
+        println!("request::{name} {instructions} {allocations} {clock_reads}");
     }
     // After a fallback, the count would be that of another kind of request.
     let log = fs::read_to_string(scratch.join("counted.log"))?;
@@ -105,9 +120,26 @@ fn tell_valgrind(gateway: &Process, command: &str) -> Result<()> {
     Ok(())
 }
 
-/// Instructions since the dump before this one.
-fn total(dump: &str) -> Result<u64> {
+/// Instructions, allocations and clock reads since the dump before this one.
+fn counts_in(dump: &str) -> Result<[u64; 3]> {
     let text = fs::read_to_string(dump).context("valgrind wrote no counts")?;
     let total = text.lines().find_map(|line| line.strip_prefix("totals: "));
-    Ok(total.context("valgrind's counts have no total")?.trim().parse()?)
+    let total = total.context("valgrind's counts have no total")?.trim().parse()?;
+    Ok([total, calls_of(&ALLOCATING, &text)?, calls_of(&READING_CLOCK, &text)?])
+}
+
+/// In a dump, `cfn=NAME` names a called function, and `calls=COUNT POSITION` follows it.
+fn calls_of(functions: &[&str], dump: &str) -> Result<u64> {
+    let (mut calls, mut is_counted) = (0, false);
+    for line in dump.lines() {
+        if let Some(name) = line.strip_prefix("cfn=") {
+            // The C library's names have a version after `@`.
+            let name = name.split('@').next().unwrap_or_default();
+            is_counted = functions.iter().any(|function| name.ends_with(function));
+        } else if let Some(call) = line.strip_prefix("calls=").filter(|_| is_counted) {
+            calls += call.split(' ').next().unwrap_or_default().parse::<u64>()?;
+        }
+    }
+    ensure!(calls > 0, "valgrind saw no call of {functions:?}. Is the gateway a debug build?");
+    Ok(calls)
 }
