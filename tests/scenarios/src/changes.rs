@@ -191,7 +191,7 @@ impl Sequence {
         let member = &mut self.members[member];
         member.prepare(by).await;
         member.put(files)?;
-        ensure!(member.apply(by).await? == 0, "a policy that has served was refused");
+        member.apply_without_advice(by).await.context("a policy that has served was refused")?;
         self.write_and_retry().await
     }
 

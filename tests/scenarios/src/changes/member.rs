@@ -115,12 +115,25 @@ impl Member {
     /// Returns how many refusals there were. Each must end with advice that works.
     pub(super) async fn apply(&mut self, by: Apply) -> Result<usize> {
         let refusals = self.apply_with_advice(by).await?;
+        self.keep_copy()?;
+        Ok(refusals)
+    }
+
+    /// The error is the text of the refusal.
+    pub(super) async fn apply_without_advice(&mut self, by: Apply) -> Result<()> {
+        match self.try_to_apply(by).await? {
+            Some(refusal) => bail!(refusal),
+            None => self.keep_copy(),
+        }
+    }
+
+    fn keep_copy(&mut self) -> Result<()> {
         let copy = tempfile::tempdir()?;
         for (name, content) in self.files()? {
             fs::write(copy.path().join(name), content)?;
         }
         self.applied.push(copy);
-        Ok(refusals)
+        Ok(())
     }
 
     async fn apply_with_advice(&mut self, by: Apply) -> Result<usize> {
