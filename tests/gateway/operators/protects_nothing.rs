@@ -159,6 +159,14 @@ async fn tools_that_have_no_keys_do_not_count_beside_one_that_has() {
         repeat(&world.gateway, times, &Request::post("/tools").json(&body.to_string())).await;
     }
     assert_eq!(route_warnings(&world.gateway).await, [""; 0]);
+
+    // They do count after a change of the list, until a call is protected again.
+    let mistyped = policy(&world.upstream).to_string().replace("pay = {", "pya = {");
+    world.gateway.reload(mistyped.replace("\nkey = ", "\noverlap = \"none\"\nkey = ")).await;
+    assert_eq!(route_warnings(&world.gateway).await, [""; 0]);
+    let pay = r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"pay"}}"#;
+    repeat(&world.gateway, WRITES_MIN, &Request::post("/tools").json(pay)).await;
+    assert_eq!(route_warnings(&world.gateway).await, ["tools unlisted-call"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

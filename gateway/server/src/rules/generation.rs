@@ -47,6 +47,8 @@ pub struct Generation {
     plugins: BTreeMap<String, Arc<Plugin>>,
     /// The SHA-256 of each plugin's component, in hexadecimal.
     digests: HashMap<String, String>,
+    /// A digest of the `config` of all plugins. Only warnings depend on it.
+    pub(crate) plugin_configs: u64,
     /// Kept so that a reload needs no server for them, and so that the cache does not evict them.
     pub(crate) downloads: Downloads,
     /// The earlier versions of the plugins that have changed since.
@@ -136,8 +138,11 @@ impl Generation {
         let own = own_mark(fingerprint_secret.as_deref());
         let marks_before_verify = marks_before_verify(&loaded.policy, &own, &marks);
         let digests = plugins.iter().map(|(name, it)| (name.clone(), it.digest_hex().to_owned()));
+        let configs = loaded.policy.plugins.values().map(|plugin| plugin.config_json.as_bytes());
         Ok(Self {
             digests: digests.collect(),
+            plugin_configs: configs
+                .fold(0, |sum, config| xxhash_rust::xxh3::xxh3_64_with_seed(config, sum)),
             new_auths: NewAuths::default(),
             marks_before_verify,
             number,
@@ -172,6 +177,7 @@ impl Generation {
             new_auths: NewAuths::default(),
             plugins: BTreeMap::new(),
             digests,
+            plugin_configs: 0,
             downloads: Downloads::default(),
             frozen_plugins: BTreeMap::new(),
             verifiers: BTreeMap::new(),

@@ -40,6 +40,11 @@ impl Endpoint {
         Self(hash(b"keys", self.0))
     }
 
+    /// Stands for this endpoint while the plugins have the configurations with this digest.
+    fn under(self, configs: u64) -> Self {
+        Self(self.0 ^ configs)
+    }
+
     /// The byte and the mask of each of its bits.
     fn bits(self) -> [(usize, u8); 3] {
         [0, 16, 32].map(|shift| {
@@ -65,8 +70,18 @@ impl Default for ProtectedEndpoints {
 
 impl ProtectedEndpoints {
     /// Remembers a protected write. `shows_keys` says that all writes to its endpoint can be expected to have a key.
-    pub(crate) fn learn(&self, operation: &Operation, endpoint: Endpoint, shows_keys: bool) {
-        self.add(Endpoint::any_of(operation));
+    pub(crate) fn learn(
+        &self,
+        operation: &Operation,
+        endpoint: Endpoint,
+        shows_keys: bool,
+        configs: u64,
+    ) {
+        let any = Endpoint::any_of(operation);
+        self.add(any);
+        if !shows_keys {
+            self.add(any.under(configs));
+        }
         if self.bits_set.load(Ordering::Relaxed) < BITS_SET_MAX {
             self.add(endpoint);
             if shows_keys {
@@ -80,6 +95,12 @@ impl ProtectedEndpoints {
         let lacks_key = matches!(why, Miss::NoKey | Miss::NoForm | Miss::UnlistedCall);
         self.contains(if lacks_key { endpoint.with_keys() } else { endpoint })
             || !self.contains(Endpoint::any_of(operation))
+    }
+
+    /// Whether a route with calls in the body has protected one since the plugins got these configurations. If not,
+    /// its unlisted calls count, because the change may have removed them from the list.
+    pub(crate) fn has_protected_a_call(&self, operation: &Operation, configs: u64) -> bool {
+        self.contains(Endpoint::any_of(operation).under(configs))
     }
 
     fn contains(&self, endpoint: Endpoint) -> bool {
@@ -126,7 +147,7 @@ mod tests {
         assert!(!second.contains(endpoint("PUT", "/orders/17/refunds")));
         assert!(!second.contains(endpoint("POST", "/orders/search")));
 
-        (0..100_000).for_each(|name| first.learn(&operation, Endpoint(name).with_keys(), true));
+        (0..100_000).for_each(|name| first.learn(&operation, Endpoint(name).with_keys(), true, 0));
         assert!(!first.expects(&operation, endpoint("POST", "/orders/search"), Miss::NoKey));
     }
 }

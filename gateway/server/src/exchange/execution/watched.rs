@@ -80,7 +80,12 @@ impl ProtectedWrite {
         }
         if let Some(endpoint) = context.telemetry.endpoint() {
             let known = &context.gateway.fleet.endpoints.known;
-            known.learn(context.operation(), endpoint, self.shows_keys);
+            known.learn(
+                context.operation(),
+                endpoint,
+                self.shows_keys,
+                context.generation.plugin_configs,
+            );
         }
         if !plan.is_derived {
             count_key_misuse(context, &parts.method, plan);
@@ -171,7 +176,11 @@ impl UnprotectedWrite {
         let keys = WriteKeys::of(WriteHead { parts, found_key, is_protected: false });
         let is_expected = |why| {
             let endpoint = Endpoint::of(&route.operation, method, parts.uri.path());
-            context.gateway.fleet.endpoints.known.expects(&route.operation, endpoint, why)
+            let (known, configs) =
+                (&context.gateway.fleet.endpoints.known, context.generation.plugin_configs);
+            known.expects(&route.operation, endpoint, why)
+                || (why == Miss::UnlistedCall
+                    && !known.has_protected_a_call(&route.operation, configs))
         };
         let counted = miss.filter(|why| is_expected(*why));
         let is_meant = counted.is_some() || with_other_method.is_some() || after_prefix.is_some();
