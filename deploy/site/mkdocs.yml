@@ -86,12 +86,12 @@ plugins:
         operations/deployment.md#make-a-backup: operations/backup.md#back-up-the-embedded-store
         operations/deployment.md#memory-besides-the-budget: operations/resources.md#memory-besides-the-budget
         operations/deployment.md#overload: operations/resources.md#overload
-        operations/deployment.md#processors-and-memory: operations/resources.md#processors-and-memory
+        operations/deployment.md#processors-and-memory: operations/resources.md#cpus-and-memory
         operations/deployment.md#replace-a-sealing-key: operations/sealing.md#replace-a-sealing-key
         operations/deployment.md#replacing-a-running-gateway: operations/upgrading.md#replacing-a-running-gateway
         operations/deployment.md#restore-a-damaged-store: operations/backup.md#a-damaged-store
         operations/deployment.md#run-oncegate: operations/deployment.md#deployment
-        operations/deployment.md#sealed-records: operations/sealing.md#encrypt-stored-answers
+        operations/deployment.md#sealed-records: operations/sealing.md#encrypt-stored-responses
         operations/deployment.md#upgrade-and-rollback: operations/deployment.md#next-steps
         operations/deployment.md#what-sealing-hides: operations/sealing.md#what-sealing-hides
         operations/deployment.md#when-a-gateway-does-not-wait-for-the-others: operations/sealing.md#when-a-gateway-does-not-wait-for-the-others
@@ -126,6 +126,7 @@ plugins:
         operations/redis.md#what-the-gateway-notices: reference/redis-store.md#how-the-gateway-detects-lost-writes
         operations/redis.md#when-redis-fails: reference/redis-store.md#when-redis-fails
         operations/resources.md#memory-for-parsing-a-body: reference/memory.md#memory-for-parsing-a-body
+        operations/resources.md#processors-and-memory: operations/resources.md#cpus-and-memory
         operations/runbook.md#a-gateway-that-refuses-to-start: operations/changing.md#a-gateway-that-refuses-to-start
         operations/runbook.md#a-retry-that-gets-through: operations/ran-twice.md#what-the-gateway-can-see
         operations/runbook.md#a-route-that-protects-nothing: operations/ran-twice.md#a-route-that-protects-nothing
@@ -135,6 +136,7 @@ plugins:
         operations/runbook.md#let-the-gateway-ask-the-upstream: reference/probes.md#if-keys-stay-unknown
         operations/runbook.md#resolve-single-records: operations/unknown-outcomes.md#resolve-single-records
         operations/runbook.md#unreadable-records: operations/unknown-outcomes.md#unreadable-records
+        operations/sealing.md#encrypt-stored-answers: operations/sealing.md#encrypt-stored-responses
         operations/security.md#ambiguous-http: internals/threats.md#ambiguous-http
         operations/security.md#answers-and-keys-of-other-callers: internals/threats.md#answers-and-keys-of-other-callers
         operations/security.md#network: internals/threats.md#network

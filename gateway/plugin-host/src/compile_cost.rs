@@ -249,7 +249,7 @@ mod tests {
         };
         assert_eq!(function(2000, 2000), Ok(()));
         let refused = function(2001, 2000).expect_err("too much");
-        assert!(refused.contains("4002000 times"), "{refused}");
+        assert!(refused.contains("locals times branches is 4002000"), "{refused}");
     }
 
     #[test]

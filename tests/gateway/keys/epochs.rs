@@ -334,6 +334,32 @@ async fn a_new_route_that_takes_requests_from_another_needs_an_overlap() {
     assert_eq!(upstream.runs(), 1);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_route_that_was_merged_into_another_can_return() {
+    let upstream = Upstream::start().await;
+    let store = Store::redis();
+    let wide = || Route::guarded("any", "/v1/{*rest}").set("key", "[\"by-id\"]");
+    let narrow = |path| Route::guarded("pay", path).set("key", "[\"by-id\"]");
+    let both = |path| plugins(&upstream).route(wide()).route(narrow(path));
+    let gateway = Gateway::start(&store, both(PAYMENTS)).await;
+    let first = gateway.send(pay("before")).await;
+    first.is_fresh(201);
+    let overlap =
+        format!("{{ until = \"{}\", operation = \"pay\" }}", utc(SystemTime::now() + LONG));
+    gateway.reload(plugins(&upstream).route(wide().set("overlap", &overlap))).await;
+    let second = gateway.send(pay("during")).await;
+    second.is_fresh(201);
+
+    // A route of that name that takes none of these requests does not replace the overlap.
+    gateway.reload_refused(both("/v2/payments"), "`overlap` no longer describes it").await;
+    gateway.reload(both(PAYMENTS)).await;
+    let notes = gateway.status().await["last_reload"]["notes"].to_string();
+    assert!(notes.contains("the route `pay` takes over the overlap"), "{notes}");
+    gateway.send(pay("before")).await.is_replay_of(&first);
+    gateway.send(pay("during")).await.is_replay_of(&second);
+    assert_eq!(upstream.runs(), 2);
+}
+
 case!(on shared because "it needs two gateways",
     /// If only the old rule finds a key and a scope in a request, the old rule applies.
     async fn a_client_that_has_not_changed_is_served_by_the_old_rule(kind) {

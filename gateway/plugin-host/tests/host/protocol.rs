@@ -108,7 +108,7 @@ async fn a_hostile_export_fails_only_its_own_call() {
         ("adapt", "own-header", "idempotent-replayed"),
         ("adapt", "framing", "content-length"),
         ("adapt", "line-break", "control character"),
-        ("adapt", "outside", "the message has 20"),
+        ("adapt", "outside", "the length of the message is 20"),
         ("adapt", "overlap", "overlap"),
         ("adapt", "not-json", "not JSON"),
     ]) {

@@ -38,7 +38,7 @@ table! {
         "threads" => threads: usize {
             absent "one for each CPU, within the limit of the control group";
             from 1 to 1_024;
-            see "[CPUs and memory](../operations/resources.md#processors-and-memory)";
+            see "[CPUs and memory](../operations/resources.md#cpus-and-memory)";
             example 4;
         },
         /// Accept HTTP/2 without TLS, by prior knowledge. With TLS the client chooses the version.
@@ -205,7 +205,7 @@ table! {
             absent "with a memory limit or `fit_memory`, what fits, up to 1GiB; otherwise \
                     responses are read without a bound";
             from "8MiB" to "1024GiB";
-            see "[CPUs and memory](../operations/resources.md#processors-and-memory)";
+            see "[CPUs and memory](../operations/resources.md#cpus-and-memory)";
             example "512MiB";
         },
         /// Memory for the bodies of all guarded requests together. Requests that do not fit are
@@ -227,7 +227,7 @@ table! {
         "memory_limit" => memory_limit: Size {
             absent "with `fit_memory`, the limit of the control group";
             from "64MiB" to "65536GiB";
-            see "[CPUs and memory](../operations/resources.md#processors-and-memory)";
+            see "[CPUs and memory](../operations/resources.md#cpus-and-memory)";
             example "2GiB";
         },
         /// Takes `memory_limit` from the control group, if that has a limit, and gives `memory` a default.

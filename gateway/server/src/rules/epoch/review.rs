@@ -89,8 +89,18 @@ pub(super) fn compare(
     for (route, guard, epoch) in guarded(after) {
         for former in before.predecessors(&after.policy, route) {
             let (epoch, records_until) = (&epoch, now + former.record_lifetime(guard));
-            let change =
-                RouteChange { former, records_until, after, route, guard, epoch, trigger, now };
+            let before = Some(&before);
+            let change = RouteChange {
+                former,
+                records_until,
+                before,
+                after,
+                route,
+                guard,
+                epoch,
+                trigger,
+                now,
+            };
             match change.check() {
                 Ok(notes) => review.notes.extend(notes),
                 Err(rule) => review.problems.push(problem(route, rule)),
@@ -135,6 +145,8 @@ pub(super) struct RouteChange<'a> {
     pub(super) former: &'a PreviousRoute,
     /// When the last record of `former` expires, at the latest.
     pub(super) records_until: SystemTime,
+    /// All routes before a reload. At startup, a policy that has served is recognised without them.
+    pub(super) before: Option<&'a PreviousRoutes>,
     pub(super) after: &'a Generation,
     pub(super) route: &'a Route,
     pub(super) guard: &'a Guard,
@@ -186,6 +198,14 @@ impl RouteChange<'_> {
         for earlier in running.into_iter().filter(|old| !self.epoch.extends(&old.epoch)) {
             let was = format_time(earlier.until);
             let Some(old) = covering(&earlier.epoch) else {
+                if let Some(other) = self.split_off_with(&earlier.epoch) {
+                    notes.push(format!(
+                        "the route `{}` takes over the overlap that ran until {was}. If that route \
+                         matches fewer requests than it did before, retries of the others run again",
+                        other.operation
+                    ));
+                    continue;
+                }
                 return Err(format!(
                     "the overlap of an earlier change runs until {was}, and `overlap` no longer describes it: {RUNS_AGAIN}"
                 ));
@@ -215,11 +235,26 @@ impl RouteChange<'_> {
 
     /// After routes were merged, the one route has the overlaps of all. A return gives each its own again.
     fn is_found_by_another_route(&self, epoch: &Epoch) -> bool {
+        self.others_with(epoch).next().is_some()
+    }
+
+    /// Another route that finds the records of `epoch`, and now takes requests from the former route.
+    fn split_off_with(&self, epoch: &Epoch) -> Option<&Route> {
+        let before = self.before?;
+        self.others_with(epoch).find(|other| {
+            let formers = before.predecessors(&self.after.policy, other);
+            formers.into_iter().any(|former| std::ptr::eq(former, self.former))
+        })
+    }
+
+    /// The other routes that find the records of `epoch`, by their own rule or by an overlap.
+    fn others_with(&self, epoch: &Epoch) -> impl Iterator<Item = &Route> {
         let others = guarded(self.after).filter(|(route, ..)| !std::ptr::eq(*route, self.route));
-        let mut rules = others.flat_map(|(route, _, own)| {
-            of_overlaps(self.after, route).into_iter().map(|(_, old)| old).chain([own])
-        });
-        rules.any(|rule| rule.extends(epoch) || rule.lasting().extends(epoch))
+        others.filter_map(move |(route, _, own)| {
+            let overlaps = of_overlaps(self.after, route).into_iter().map(|(_, old)| old);
+            let mut rules = overlaps.chain([own]);
+            rules.any(|rule| rule.extends(epoch) || rule.lasting().extends(epoch)).then_some(route)
+        })
     }
 
     fn corrects_dead_auth(&self) -> bool {

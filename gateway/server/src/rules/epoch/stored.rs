@@ -468,8 +468,17 @@ fn check(
     for former in formers {
         let (records_until, trigger) =
             (history.records_until(&former.epoch).unwrap_or(now), Trigger::Start);
-        let change =
-            RouteChange { former, records_until, after, route, guard, epoch, trigger, now };
+        let change = RouteChange {
+            former,
+            records_until,
+            before: None,
+            after,
+            route,
+            guard,
+            epoch,
+            trigger,
+            now,
+        };
         match (change.check(), &guard.overlap) {
             (Err(rule), Overlap::Unsaid) if has_served => review.notes.push(format!(
                 "route `{}` either has its settings from before a change, or runs alongside \
