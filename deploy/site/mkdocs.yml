@@ -106,6 +106,7 @@ plugins:
         operations/moving.md#what-is-copied: reference/store-copy.md#what-is-copied
         operations/moving.md#what-the-command-refuses: reference/store-copy.md#what-the-command-refuses
         operations/performance.md#events: guide/events.md#performance
+        operations/performance.md#other-processors: operations/performance.md#other-cpus
         operations/postgres.md#backup-and-restore: operations/backup.md#postgresql
         operations/postgres.md#differences-from-redis: reference/postgres-store.md#differences-from-redis
         operations/postgres.md#expired-records: reference/postgres-store.md#expired-records

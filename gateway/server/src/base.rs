@@ -1,6 +1,7 @@
 //! Formats, the gateway's own answers, and small tools.
 
 pub(crate) mod blocking_pool;
+pub(crate) mod call_result;
 pub(crate) mod clock;
 pub(crate) mod cookies;
 pub(crate) mod cores;

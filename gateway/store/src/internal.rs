@@ -11,6 +11,11 @@ pub fn is_new_store_warning(warning: &str) -> bool {
     warning.ends_with(crate::embedded::NEW_STORE)
 }
 
+/// Whether a warning of `Health` only says that Redis has its default of `appendfsync everysec`.
+pub fn is_default_fsync_warning(warning: &str) -> bool {
+    crate::redis::checks::is_default_fsync(warning)
+}
+
 /// Implements the named methods of `Store` by calling the same method of another store:
 /// `forward!(self, &*self.inner => peek, health)`.
 #[doc(hidden)]

@@ -48,7 +48,7 @@ mod batch;
 mod breaker;
 mod call;
 mod channels;
-mod checks;
+pub(crate) mod checks;
 mod cluster;
 mod config;
 mod confirm_call;

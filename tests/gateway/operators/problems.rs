@@ -1,7 +1,9 @@
 //! The list of current problems, in the admin API, in `status` and in the metrics.
 
+use oncegate_test_support::gateway::Launch;
 use oncegate_test_support::operator::{command, keys};
 use oncegate_test_support::policy::{OPERATION, PAYMENTS};
+use oncegate_test_support::redis::RedisServer;
 use oncegate_test_support::upstream::Reply;
 use oncegate_test_support::wait::until;
 use oncegate_test_support::world::payment;
@@ -129,5 +131,17 @@ fn the_manual_lists_every_code() {
     assert!(codes.len() > 20, "{codes:?}");
     for code in codes {
         assert!(page.contains(&format!("`{code}`")), "{code}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_default_sync_interval_of_redis_is_a_notice_and_a_longer_one_a_warning() {
+    let upstream = Upstream::start().await;
+    for (fsync, expected) in
+        [("everysec", "notice: store-at-risk"), ("no", "warning: store-at-risk")]
+    {
+        let redis = RedisServer::builder().config("appendfsync", fsync).start();
+        let gateway = Launch::on_url(&redis.url(), Policy::payments(&upstream)).start().await;
+        until_listed(&gateway, &[expected]).await;
     }
 }

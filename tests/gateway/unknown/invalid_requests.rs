@@ -41,7 +41,11 @@ async fn a_resolution_is_read_strictly_and_every_error_names_its_field() {
     for (given, field, rule) in [
         (r#"{"status":99}"#, "answer.status", "from 200 to 599"),
         (r#"{"status":"201"}"#, "answer.status", "expected u16"),
-        (r#"{"status":201,"body":"a","body_base64":"YQ=="}"#, "answer.body_base64", "beside"),
+        (
+            r#"{"status":201,"body":"a","body_base64":"YQ=="}"#,
+            "answer.body_base64",
+            "together with `body`",
+        ),
         (r#"{"status":201,"body_base64":"%%"}"#, "answer.body_base64", "base64"),
         (r#"{"status":201,"headers":[["a b","c"]]}"#, "answer.headers[0]", "name of a header"),
         (r#"{"status":201,"headers":[["a","b\r\nc"]]}"#, "answer.headers[0]", "value of a header"),

@@ -25,6 +25,5 @@ pub(super) use self::ending::{
 };
 pub(super) use self::header::{attach, new_serial};
 pub(super) use self::resend::{Resends, is_unconfirmed};
-pub(super) use self::success::is_result;
 pub(super) use self::takeover::{Takeover, takeover};
 pub(super) use self::todays_route::is_sent_again;

@@ -218,6 +218,11 @@ fn fsync(policy: Option<&str>, delayed: &str) -> Option<String> {
     ))
 }
 
+/// Whether a warning only says that Redis syncs once a second, which is its default.
+pub(crate) fn is_default_fsync(warning: &str) -> bool {
+    fsync(Some("everysec"), "0").is_some_and(|text| warning.ends_with(&text))
+}
+
 fn replicas(info: &Info<'_>, config: &ServerConfig, wanted: usize) -> Vec<String> {
     let mut warnings = Vec::new();
     if wanted == 0 {

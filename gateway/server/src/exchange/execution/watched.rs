@@ -19,10 +19,10 @@ use oncegate_policy::routes::{Route, ScopeSource, guarded_after_prefix, guarded_
 use oncegate_policy::values::{OTHER_SAFE_METHODS, SAFE_METHODS};
 use parking_lot::Mutex;
 
+use crate::base::call_result::is_result;
 use crate::base::headers;
 use crate::base::pass_reason::PassReason;
 use crate::exchange::keys::lookup::Plan;
-use crate::exchange::receipts::is_result;
 use crate::exchange::request::context::Context;
 use crate::exchange::request::target::{filed_path, lower_case};
 use crate::telemetry::metrics::{KeyMisuse, Miss};
