@@ -63,7 +63,7 @@ pub struct ForgetRequest {
     /// Who does it, for the audit log.
     #[schemars(length(min = 1, max = BY_CHARS_MAX))]
     pub by: String,
-    /// How the outcome is known, for the audit log.
+    /// The reason, for the audit log.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = NOTE_CHARS_MAX))]
     pub note: Option<String>,

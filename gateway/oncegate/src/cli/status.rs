@@ -21,7 +21,7 @@ use super::problem_line;
 pub(super) struct AuditedCall {
     #[command(flatten)]
     admin: AdminClient,
-    /// Who makes the recording, for the audit log. The default is your login name.
+    /// Who runs the command, for the audit log. The default is your login name.
     #[arg(long)]
     by: Option<String>,
 }
