@@ -12,7 +12,7 @@
 //! Components that `snapshot_check` rejects run `configure` each time. So do those with WASI: their
 //! memory would refer to streams that the next instance does not have.
 //!
-//! A snapshot is compiled like its original, which adds up to half to the time of loading. The
+//! A snapshot is compiled like its original, which can double the time to load a plugin. The
 //! toolchains for Python and JavaScript have already initialised their interpreter in the
 //! component. Without settings, a snapshot makes such a plugin no faster, so it gets none.
 
@@ -82,8 +82,8 @@ impl<'a> SnapshotBuilder<'a> {
             .ok()
     }
 
-    /// Whether a new instance has nothing to prepare: it allocates no heap, as the runtime of Go
-    /// does, and its `configure` returns at once.
+    /// Whether a new instance has nothing to prepare: its memory does not grow, and its `configure`
+    /// returns at once. A Go plugin fails this test, because its runtime allocates a heap at startup.
     async fn is_initialised(&self) -> bool {
         for _ in 0..ATTEMPTS {
             let Ok(mut instance) = self.runtime.instance(self.compiled, self.environment).await
