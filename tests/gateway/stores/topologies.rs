@@ -50,11 +50,7 @@ fn with_replicas(launch: Launch, replicas: usize) -> Launch {
 async fn a_repeated_erasure_succeeds_only_when_the_replica_has_it() {
     let (primary, upstream) = (RedisServer::start(), Upstream::start().await);
     let replica = RedisServer::builder().config("repl-diskless-sync-delay", "0").start();
-    assert_eq!(replica.cli(&["REPLICAOF", "127.0.0.1", &primary.port().to_string()]), "OK");
-    until("the replica to follow", async || {
-        (replica.info("master_link_status") == "up").then_some(())
-    })
-    .await;
+    replica.follow(&primary);
     let gateway =
         with_replicas(Launch::on_url(&primary.url(), Policy::payments(&upstream)), 1).start().await;
     pay_when_available(&gateway, KEY).await.is_fresh(201);
@@ -165,11 +161,7 @@ async fn too_few_replicas_count_as_a_store_error_for_on_store_error() {
 async fn a_response_that_is_not_replicated_is_marked_not_stored() {
     let server = RedisServer::start();
     let replica = RedisServer::builder().config("repl-diskless-sync-delay", "0").start();
-    replica.cli(&["REPLICAOF", "127.0.0.1", &server.port().to_string()]);
-    until("the replica to follow", async || {
-        (replica.info("master_link_status") == "up").then_some(())
-    })
-    .await;
+    replica.follow(&server);
     let upstream = Upstream::start().await;
     let gate = Gate::new();
     upstream.next(Reply::counted(1).held_by(&gate));
@@ -248,10 +240,6 @@ async fn the_shipped_redis_configurations_give_the_expected_warnings() {
         builder.config("repl-diskless-sync-delay", "0").start()
     };
     let (primary, replica) = (member(), member());
-    replica.cli(&["REPLICAOF", "127.0.0.1", &primary.port().to_string()]);
-    until("the replica to follow", async || {
-        (replica.info("master_link_status") == "up").then_some(())
-    })
-    .await;
+    replica.follow(&primary);
     assert_eq!(warnings(&primary, 1).await, 1, "the same, if both machines stop at once");
 }

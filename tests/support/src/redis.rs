@@ -327,6 +327,16 @@ impl RedisServer {
         line.unwrap_or_default().trim_end().to_owned()
     }
 
+    /// Makes this server the only replica of `primary`, and waits until both of them say so. The replica says
+    /// so first: the primary counts it as online only after its first acknowledgement.
+    pub fn follow(&self, primary: &Self) {
+        assert_eq!(self.cli(&["REPLICAOF", "127.0.0.1", &primary.port().to_string()]), "OK");
+        until("the replica to follow", crate::wait::PATIENCE, || {
+            let is_linked = self.info("master_link_status") == "up";
+            (is_linked && primary.info("slave0").contains("state=online")).then_some(())
+        });
+    }
+
     /// Stops replication to this replica until [`RedisServer::catch_up`].
     pub fn hold_back(&self) {
         // The primary rejects this user. `REPLICAOF` would be undone by a sentinel, and is refused

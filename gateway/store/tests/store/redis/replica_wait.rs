@@ -31,10 +31,9 @@ async fn store_with_long_wait(server: &RedisServer) -> RedisStore {
 }
 
 /// Starts a replica of this server, and waits until it replicates.
-async fn replica_of(server: &RedisServer) -> RedisServer {
+fn replica_of(server: &RedisServer) -> RedisServer {
     let replica = RedisServer::builder().config("repl-diskless-sync-delay", "0").start();
-    assert_eq!(replica.cli(&["REPLICAOF", "127.0.0.1", &server.port().to_string()]), "OK");
-    until_replicating(&replica).await;
+    replica.follow(server);
     replica
 }
 
@@ -77,7 +76,7 @@ async fn fault_d5_a_shortfall_grants_nothing_however_often_it_is_sent_again() {
 
     // With a replica, the same owner proceeds with its existing reservation.
     assert_not_replicated(&store.reserve(&id(1), reserve(3)).await.expect_err("no replica"));
-    let _replica = replica_of(&server).await;
+    let _replica = replica_of(&server);
     proceed(&store_with_long_wait(&server).await, &id(1), 3).await;
 }
 
@@ -93,7 +92,7 @@ fn writes(server: &RedisServer) -> u64 {
 #[tokio::test]
 async fn a_retry_on_a_new_connection_still_waits_for_replicas() {
     let server = RedisServer::start();
-    let replica = replica_of(&server).await;
+    let replica = replica_of(&server);
     replica.pause();
     let elsewhere = async || redis_store(with_short_wait(redis_config(&server))).await;
 
@@ -161,7 +160,7 @@ async fn metadata_and_copies_wait_for_replicas_but_what_gateways_rebuild_does_no
 #[tokio::test]
 async fn a_repeated_erasure_resolution_or_removal_still_waits_for_replicas() {
     let server = RedisServer::start();
-    let replica = replica_of(&server).await;
+    let replica = replica_of(&server);
     let patient = store_with_long_wait(&server).await;
     let claim = proceed(&patient, &id(1), 1).await;
     patient.finish(&id(1), finish(claim, b"done")).await.expect("stored");
@@ -192,7 +191,7 @@ async fn a_repeated_erasure_resolution_or_removal_still_waits_for_replicas() {
 #[tokio::test]
 async fn a_redis_that_takes_no_writes_acknowledges_nothing() {
     let server = RedisServer::start();
-    let replica = replica_of(&server).await;
+    let replica = replica_of(&server);
     let store = redis_store(with_short_wait(redis_config(&server))).await;
     replica.pause();
     assert_not_replicated(&store.reserve(&id(1), reserve(1)).await.expect_err("held back"));
@@ -206,7 +205,7 @@ async fn a_redis_that_takes_no_writes_acknowledges_nothing() {
 #[tokio::test]
 async fn an_answer_counts_as_stored_once_replicas_have_it() {
     let server = RedisServer::start();
-    let replica = replica_of(&server).await;
+    let replica = replica_of(&server);
     let store = redis_store(with_short_wait(redis_config(&server))).await;
     let long_wait = store_with_long_wait(&server).await;
     let claim = proceed(&long_wait, &id(1), 1).await;
@@ -234,7 +233,7 @@ async fn dispatch_waits_for_replicas_but_a_two_phase_claim_does_not() {
     let claim = Claim { owner: OwnerToken([1; 16]), fence };
     let go = Dispatch { claim, lease: LEASE, retention: RETENTION };
     assert_not_replicated(&store.dispatch(&id(1), go.clone()).await.expect_err("no replica"));
-    let _replica = replica_of(&server).await;
+    let _replica = replica_of(&server);
     let result = store_with_long_wait(&server).await.dispatch(&id(1), go).await;
     assert_eq!(result.expect("a verdict"), DispatchVerdict::Go);
 }
@@ -242,7 +241,7 @@ async fn dispatch_waits_for_replicas_but_a_two_phase_claim_does_not() {
 #[tokio::test]
 async fn one_wait_command_covers_many_calls() {
     let server = RedisServer::start();
-    let _replica = replica_of(&server).await;
+    let _replica = replica_of(&server);
     let store = store_with_long_wait(&server).await;
     server.cli(&["CONFIG", "RESETSTAT"]);
     futures::future::join_all((0..300).map(|n| {
@@ -259,7 +258,7 @@ async fn one_wait_command_covers_many_calls() {
 #[tokio::test]
 async fn a_replica_that_hangs_delays_others_by_no_more_than_its_time_out() {
     let server = RedisServer::start();
-    let replica = replica_of(&server).await;
+    let replica = replica_of(&server);
     let store = redis_store(with_short_wait(redis_config(&server))).await;
     replica.pause();
     let ids: Vec<_> = (0..50).map(id).collect();
