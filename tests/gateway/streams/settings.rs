@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 use oncegate_test_support::live::LiveWorld;
 use oncegate_test_support::live::Version::{Http1, Http2};
 use oncegate_test_support::{Request, StoreKind, case, guests};
+use serde_json::Value;
 
 use super::{EVENTS, ONE, TWO, begin};
 use crate::common::utc;
@@ -147,4 +148,20 @@ async fn a_stream_whose_head_shows_an_unknown_outcome_is_not_called_fresh() {
         (Some("unknown"), false)
     );
     assert_eq!(world.retry(&request).await.outcome(), Some("unknown"));
+}
+
+/// `keys reconcile` tests an export with the keys that are known to have reached the upstream.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_finished_stream_with_a_derived_key_is_labelled_as_forwarded() {
+    let route = LiveWorld::route("chat").set("key", "[\"body\"]");
+    let mut world = LiveWorld::empty(StoreKind::Embedded).await;
+    world.add_gateway(&world.policy(&[route]).fingerprint("body", &["body"])).await;
+    let (reader, call) = begin(&world, Http1, &Request::post("/chat").json("{}")).await;
+    call.end().await;
+    reader.finish().await.is_fresh(200);
+
+    let labels = Request::post("/keys/labels").json(r#"{"state":"all"}"#);
+    let page = world.gateways[0].admin(&labels).await;
+    let page: Value = serde_json::from_slice(&page.body).expect("JSON");
+    assert_eq!(page["records"][0]["forwarded"], true, "{page}");
 }

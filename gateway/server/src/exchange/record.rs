@@ -10,7 +10,6 @@ use oncegate_core::{Answer, Ending, Meaning, TombstoneReason, UnknownReason};
 
 use super::answer::settle::{self, Disposition, UpstreamAnswer};
 use super::answer::stored_answer::to_stored;
-use super::execution::labelling::completed_label;
 use super::execution::permit::{ClaimedRecord, Dispatched, WriteResult};
 use super::execution::repeats::{self, Delivery};
 use super::execution::stage::{CallOutcome, Called, Keyed, Recorded, ReplyContent};
@@ -199,7 +198,7 @@ async fn finish(
             }
             let ending = match stored {
                 Ok(mut answer) => {
-                    completed_label(keyed, &permit.reservation().label).add_to(&mut answer);
+                    permit.reservation().label.without_open_parts().add_to(&mut answer);
                     Ending::Completed(with_trace_origin(&context, answer).into())
                 }
                 Err(reason) => Ending::Tombstone { status, reason },

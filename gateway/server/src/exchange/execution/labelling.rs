@@ -34,11 +34,6 @@ pub(crate) fn label_of(keyed: &Keyed) -> Label {
     }
 }
 
-/// What a stored response keeps of the label with which its key was reserved.
-pub(crate) fn completed_label(keyed: &Keyed, reserved: &Label) -> Label {
-    Label { is_forwarded: is_forwarded(keyed), ..reserved.without_open_parts() }
-}
-
 fn is_forwarded(keyed: &Keyed) -> bool {
     let context = &keyed.buffered.context;
     context.guard().mode == Mode::Enforce && context.key_header().is_some() && keyed.takes_key()
