@@ -33,7 +33,10 @@ use super::failure::Failure;
 
 /// Timeout for one call of the admin API.
 const TIMEOUT: Duration = Duration::from_secs(30);
+/// Timeout for a hot reload, which compiles new plugins. `plugin_limits.compile_time` allows ten minutes for one.
+const RELOAD_TIMEOUT: Duration = Duration::from_mins(15);
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
+pub(super) const RELOAD_PATH: &str = "/reload";
 
 /// Where the admin API is.
 #[derive(Args)]
@@ -175,7 +178,8 @@ impl AdminClient {
         body: Option<Value>,
     ) -> Result<T, Failure> {
         let (authority, request) = self.request(method, path, body)?;
-        let (status, value) = with_timeout(&authority, async {
+        let timeout = if path == RELOAD_PATH { RELOAD_TIMEOUT } else { TIMEOUT };
+        let (status, value) = with_timeout(&authority, timeout, async {
             let response = client().request(request).await?;
             read(response).await
         })
@@ -196,13 +200,14 @@ impl AdminClient {
         body: &impl Serialize,
     ) -> Result<Incoming, Failure> {
         let (authority, request) = self.request(Method::POST, path, Some(json!(body)))?;
-        let response =
-            with_timeout(&authority, async { anyhow::Ok(client().request(request).await?) })
-                .await?;
+        let response = with_timeout(&authority, TIMEOUT, async {
+            anyhow::Ok(client().request(request).await?)
+        })
+        .await?;
         if response.status().is_success() {
             return Ok(response.into_body());
         }
-        let (status, value) = with_timeout(&authority, read(response)).await?;
+        let (status, value) = with_timeout(&authority, TIMEOUT, read(response)).await?;
         Err(failure_of(status, &value))
     }
 
@@ -236,9 +241,10 @@ fn client() -> Client<HttpConnector, Full<Bytes>> {
 
 async fn with_timeout<T>(
     authority: &str,
+    timeout: Duration,
     work: impl Future<Output = anyhow::Result<T>>,
 ) -> anyhow::Result<T> {
-    let result = tokio::time::timeout(TIMEOUT, work).await;
+    let result = tokio::time::timeout(timeout, work).await;
     result
         .context("no response in time")
         .flatten()
@@ -308,5 +314,19 @@ mod tests {
         check("0.0.0.0:9900", Some("127.0.0.1:9900"));
         check("[::]:9900", Some("[::1]:9900"));
         check("127.0.0.1:0", None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_reload_waits_longer_than_a_plugin_may_take_to_compile() {
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let admin = Some(silent.local_addr().expect("an address").to_string());
+        let client = AdminClient { config: None, admin, token_file: None, json: false };
+        let gives_up_after = async |path: &str| {
+            let began = tokio::time::Instant::now();
+            assert!(client.post::<Value>(path, &json!({})).await.is_err());
+            began.elapsed()
+        };
+        assert!(gives_up_after("/reload").await > Duration::from_mins(10));
+        assert!(gives_up_after("/drain").await < Duration::from_mins(1));
     }
 }

@@ -13,7 +13,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::admin_client::{AdminClient, Received, operator_name, or_dash};
+use super::admin_client::{AdminClient, RELOAD_PATH, Received, operator_name, or_dash};
 use super::failure::Failure;
 use super::problem_line;
 
@@ -69,7 +69,7 @@ pub(super) async fn show(admin: AdminClient) -> Result<(), Failure> {
 }
 
 pub(super) async fn reload(call: AuditedCall) -> Result<(), Failure> {
-    let response = call.post::<Reload>("/reload").await?;
+    let response = call.post::<Reload>(RELOAD_PATH).await?;
     call.admin.print(&response.json, |out| print_reload(out, &response.body, &[]))
 }
 
