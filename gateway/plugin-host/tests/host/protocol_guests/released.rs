@@ -1,4 +1,4 @@
-//! The released plugins of interface 1.2, in `plugins/kept`. Never change a file there, or an answer
+//! The released plugins of interfaces 1.2 and 1.3, in `plugins/kept`. Never change a file there, or an answer
 //! here, to pass this test: running systems would break.
 
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::path::Path;
 use super::*;
 
 async fn released(file: &str, config: &str) -> Guest {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../plugins/kept/1.2").join(file);
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../plugins/kept").join(file);
     let bytes = std::fs::read(path).expect("a component").into();
     let source = PluginSource { bytes, ..source("oncegate-header-key", config) };
     Guest(host().load(source).await.expect("a released plugin loads for ever"))
@@ -15,7 +15,7 @@ async fn released(file: &str, config: &str) -> Guest {
 #[tokio::test]
 async fn the_parts_for_lists_give_the_keys_that_they_gave() {
     let config = r#"{"parts":["json-set:/lines","json-list:[\"/steps\",\"/id\"]"]}"#;
-    let plugin = released("fingerprint.wasm", config).await;
+    let plugin = released("1.2/fingerprint.wasm", config).await;
     let filed = plugin.file(r#"{"lines":[2,1],"steps":[{"id":"b","at":1},{"id":"a"}]}"#).await;
     assert_eq!(
         filed.key(),
@@ -25,7 +25,7 @@ async fn the_parts_for_lists_give_the_keys_that_they_gave() {
 
 #[tokio::test]
 async fn a_released_protocol_plugin_files_interprets_refuses_and_adapts() {
-    let plugin = released("json-rpc.wasm", r#"{"methods":{"transfer":{"param":"/0"}}}"#).await;
+    let plugin = released("1.2/json-rpc.wasm", r#"{"methods":{"transfer":{"param":"/0"}}}"#).await;
     let transfer = |id: &str| call(id, "transfer", r#"["k",5]"#);
     let (first, retry) = (transfer("1"), transfer("2"));
     assert_eq!(plugin.file(&first).await.key(), "k");
@@ -35,4 +35,23 @@ async fn a_released_protocol_plugin_files_interprets_refuses_and_adapts() {
     assert!(refusal.contains(r#""id":2"#) && refusal.contains("in-progress"), "{refusal}");
     let stored = answer(200, JSON, &result("1", "true"));
     assert_eq!(plugin.replay(&first, &retry, &stored).await, Some(result("2", "true")));
+}
+
+#[tokio::test]
+async fn a_released_plugin_reads_whole_requests_and_responses() {
+    let plugin = released("1.3/whole-bodies.wasm", "{}").await;
+    let after_100_kb = |last_line: &str| "line\n".repeat(20_000) + last_line;
+    for body in ["batch-7".to_owned(), after_100_kb("batch-7")] {
+        assert_eq!(
+            plugin.file(&body).await.key(),
+            "derived:f051de889901e0a03d7fc68ddcde15f820ddff93b8855383688ca21207127011"
+        );
+    }
+    let meaning = async |last_line: &str| {
+        let response = answer(200, "text/plain", &after_100_kb(last_line));
+        let said = plugin.0.settle(&post(&[], "batch-7"), &response).await.expect("no failure");
+        said.map(|said| said.meaning)
+    };
+    assert_eq!(meaning("busy").await, Some(Meaning::Release));
+    assert_eq!(meaning("done").await, None);
 }
