@@ -41,15 +41,20 @@ plugins:
         guide/clients.md#what-the-answer-tells-you: guide/clients.md#what-the-response-tells-you
         guide/conformance.md#add-a-case: internals/extending.md#add-a-conformance-case
         guide/conformance.md#limits: guide/conformance.md#caveats
+        guide/conformance.md#receipts: guide/test-receipts.md
         guide/events-kafka.md#a-topic-that-is-created-again: reference/kafka-records.md#a-topic-that-is-created-again
+        guide/events-kafka.md#changing-a-credential: guide/events-changes.md#change-a-credential
         guide/events-kafka.md#rights: guide/events-kafka.md#permissions-acls
-        guide/events-kafka.md#upgrading-from-020: guide/events-operations.md#repeated-headers-in-kafka
+        guide/events-kafka.md#upgrading-from-020: guide/events-changes.md#repeated-headers-in-kafka
+        guide/events-operations.md#repeated-headers-in-kafka: guide/events-changes.md#repeated-headers-in-kafka
+        guide/events-operations.md#upgrade: guide/events-changes.md#upgrade
         guide/events-postgres.md#one-bad-row: reference/outbox-tables.md#one-bad-row
         guide/events-postgres.md#partitioned-tables: reference/outbox-tables.md#partitioned-tables
         guide/events-postgres.md#size-limits: reference/outbox-tables.md#size-limits
         guide/events-postgres.md#the-tables-of-a-consumer: reference/outbox-tables.md#the-tables-of-a-consumer
+        guide/events.md#events-that-do-not-get-through: guide/events-failures.md#events-that-do-not-get-through
         guide/events.md#run-it: guide/events-operations.md#run-it
-        guide/events.md#what-an-answer-means: guide/events.md#what-a-response-means
+        guide/events.md#what-an-answer-means: guide/events-failures.md#what-a-response-means
         guide/forms.md#limits: guide/forms.md#caveats
         guide/grpc.md#what-no-gateway-can-cure: guide/grpc.md#caveats
         guide/mcp.md#what-no-gateway-can-cure: guide/mcp.md#caveats
@@ -78,7 +83,7 @@ plugins:
         internals/decisions/0002-key-epochs.md#requests-that-030-filed-wrongly: internals/decisions/0002-key-epochs.md#superseded-records
         internals/decisions/0004-a-runtime-for-each-processor.md#0004-one-runtime-for-each-processor: internals/decisions/0004-a-runtime-for-each-processor.md#0004-one-runtime-for-each-core
         internals/upgrade-tests.md#what-is-played: internals/upgrade-tests.md#what-is-tested
-        operations/console.md#resolve-many-unknown-outcomes: operations/unknown-outcomes.md#resolve-a-group-in-the-console
+        operations/console.md#resolve-many-unknown-outcomes: operations/resolving-in-the-console.md#resolve-a-group-of-unknown-outcomes-in-the-console
         operations/deployment.md#backup-and-restore: operations/backup.md#back-up-and-restore
         operations/deployment.md#beside-010-or-back-to-it: operations/earlier-releases.md#beside-010-or-back-to-it
         operations/deployment.md#how-much-space: operations/resources.md#how-much-space
@@ -161,8 +166,9 @@ plugins:
         operations/troubleshooting.md#the-outcome-is-unknown: reference/error-codes.md#outcome-unknown
         operations/troubleshooting.md#three-commands-that-show-what-happens: operations/ran-twice.md#2-follow-a-request
         operations/unknown-outcomes.md#5-settle-what-is-left: operations/unknown-outcomes.md#5-resolve-what-is-left
-        operations/unknown-outcomes.md#have-fewer-of-them: operations/unknown-outcomes.md#prevent-unknown-outcomes
+        operations/unknown-outcomes.md#have-fewer-of-them: operations/preventing-unknown-outcomes.md#prevent-unknown-outcomes
         operations/unknown-outcomes.md#rare-cases: operations/unknown-outcomes.md#caveats
+        operations/unknown-outcomes.md#resolve-a-group-in-the-console: operations/resolving-in-the-console.md#resolve-a-group-of-unknown-outcomes-in-the-console
         operations/unknown-outcomes.md#settle-unknown-outcomes: operations/unknown-outcomes.md#resolve-unknown-outcomes
         operations/upgrading.md#beside-010-or-back-to-it: operations/earlier-releases.md#beside-010-or-back-to-it
         operations/upgrading.md#beside-020-or-back-to-it: operations/earlier-releases.md#beside-020-or-back-to-it
@@ -173,7 +179,7 @@ plugins:
         operations/upgrading.md#from-030: operations/earlier-releases.md#from-030
         operations/upgrading.md#from-040: operations/earlier-releases.md#from-040
         operations/upgrading.md#records-that-020-has-written: operations/earlier-releases.md#records-that-020-has-written
-        operations/upgrading.md#repeated-headers-in-kafka: guide/events-operations.md#repeated-headers-in-kafka
+        operations/upgrading.md#repeated-headers-in-kafka: guide/events-changes.md#repeated-headers-in-kafka
         operations/upgrading.md#wait-with-these-until-no-020-runs: operations/earlier-releases.md#wait-with-these-until-no-020-runs
         reference/command-line.md#oncegate-events-check: guide/events-operations.md#oncegate-events-check
         reference/command-line.md#oncegate-events-dead-letters: guide/events-operations.md#oncegate-events-dead-letters

@@ -18,7 +18,7 @@ const NEEDS_REFUSED_ANSWER: &str = "a database that refuses to store one respons
 const NEEDS_REFUSED_EFFECT: &str = "a database that refuses one effect: ALTER TABLE orders ADD CHECK \
     (reference NOT LIKE 'conformance-fails-%')";
 const NEEDS_REFUSED_COMMIT: &str =
-    "a database that refuses one commit: add the deferred triggers of docs/guide/conformance.md";
+    "a database that refuses one commit: add the deferred triggers of docs/guide/test-receipts.md";
 const NEEDS_REFUSAL: &str =
     "a request that the handler refuses with 400 or more: describe it as [fails]";
 

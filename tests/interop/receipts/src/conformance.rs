@@ -11,7 +11,7 @@ use crate::shop::{Shop, programs};
 const HANDLER_CASES: [&str; 3] =
     ["receipt-repeat", "receipt-effect-fails", "receipt-effect-commit"];
 
-/// Adds the constraints and triggers of docs/guide/conformance.md.
+/// Adds the constraints and triggers of docs/guide/test-receipts.md.
 pub(crate) fn add_constraints(shop: &Shop) {
     let receipts = shop.example.receipt_table();
     shop.database.sql(&match shop.database.engine {
