@@ -48,7 +48,7 @@ async fn a_released_plugin_reads_whole_requests_and_responses() {
         );
     }
     let meaning = async |last_line: &str| {
-        let response = answer(200, "text/plain", &after_100_kb(last_line));
+        let response = answer(503, "text/plain", &after_100_kb(last_line));
         let said = plugin.0.settle(&post(&[], "batch-7"), &response).await.expect("no failure");
         said.map(|said| said.meaning)
     };
