@@ -11,8 +11,9 @@ PATH=$PWD/target/tools/bin:$PATH
 export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-1}
 # As in the Makefile. With another value, cargo would build the Kafka client again.
 export OPENSSL_NO_VENDOR=${OPENSSL_NO_VENDOR:-$(pkg-config --exists openssl 2>/dev/null && echo 1 || echo 0)}
-# Most tests wait for another process, so more of them run than there are processors.
-export NEXTEST_TEST_THREADS=${NEXTEST_TEST_THREADS:-$((${ONCEGATE_TESTS_AT_ONCE:-3} * $(nproc)))}
+# Most tests wait for another process, so more of them run than there are cores. A usual test takes two slots: see
+# .config/nextest.toml.
+export NEXTEST_TEST_THREADS=${NEXTEST_TEST_THREADS:-$((2 * ${ONCEGATE_TESTS_AT_ONCE:-3} * $(nproc)))}
 
 arguments=() filter=
 while [ $# -gt 0 ]; do
