@@ -290,7 +290,9 @@ pub fn program(name: &str) -> PathBuf {
         return Path::new(&folder).join(name);
     }
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let on_path = std::env::split_paths(&path).map(|folder| folder.join(name));
+    // Debian's `psql` on the `PATH` is a Perl script that starts slowly, and has no `initdb` beside it.
+    let on_path = std::env::split_paths(&path).filter(|folder| folder.join("initdb").is_file());
+    let on_path = on_path.map(|folder| folder.join(name));
     let versions = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let mut versions: Vec<PathBuf> =
         versions.map(|version| version.path().join("bin").join(name)).collect();
