@@ -51,6 +51,8 @@ pub(crate) struct Progress {
     tickets: u64,
     /// The first uncommitted records, as the broker last reported them.
     pending: Vec<PendingRecord>,
+    /// The id of each topic, as the broker last reported it. A partition can commit before the next report.
+    topic_ids: HashMap<String, TopicId>,
     /// Whether the group has made an assignment, even an empty one.
     pub(crate) is_member: bool,
 }
@@ -159,6 +161,7 @@ impl Progress {
     /// Notes the present id of a topic. Returns whether the offsets of one of its partitions are those of an earlier
     /// topic with that name.
     pub(crate) fn identify(&mut self, topic: &str, id: &TopicId) -> bool {
+        self.topic_ids.insert(topic.to_owned(), id.clone());
         let mut is_replaced = false;
         for (_, own) in self.partitions.iter_mut().filter(|((name, _), _)| **name == *topic) {
             is_replaced |= own.topic_id.replace(id.clone()).is_some_and(|it| id.replaces(&it));
@@ -255,7 +258,8 @@ impl Progress {
         let moved = self.partitions.iter_mut().filter_map(|((topic, partition), own)| {
             let next = own.finished()?;
             let sent = own.attempts.since_offset(next).filter(|_| !own.is_rewound);
-            let note = OffsetNote { topic: own.topic_id.clone(), sent };
+            let topic_id = own.topic_id.as_ref().or_else(|| self.topic_ids.get(&**topic));
+            let note = OffsetNote { topic: topic_id.cloned(), sent };
             if own.committed.as_ref().is_some_and(|(at, old)| *at == next && *old == note) {
                 return None;
             }
@@ -292,6 +296,16 @@ mod tests {
         let mut positions = progress.take_finished();
         positions.sort();
         positions.iter().map(|position| (position.partition, position.next)).collect()
+    }
+
+    #[test]
+    fn the_first_commit_of_a_new_partition_has_the_id_of_its_topic() {
+        let mut progress = Progress::default();
+        let id = TopicId { cluster: "c".into(), id: "1".into() };
+        assert!(!progress.identify("t", &id));
+        let ticket = progress.take("t", 0, 0, None);
+        progress.finish(&ticket);
+        assert_eq!(progress.take_finished()[0].note.topic, Some(id));
     }
 
     #[test]

@@ -58,6 +58,7 @@ async fn an_offset_of_an_earlier_topic_is_not_used_for_the_new_one(world: &World
     world.until_committed("late", 2).await;
     first.stop().await;
     let metadata = world.broker.committed_metadata("late", "late");
+    assert!(metadata.contains("topic="), "{metadata:?}");
     world.broker.make_anew("late");
     write_events(world, "late", 2..7);
     assert!(world.broker.try_commit("late", ("late", 0), 2, &metadata));
