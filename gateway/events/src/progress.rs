@@ -242,7 +242,7 @@ impl Progress {
         }
     }
 
-    /// Notes that a commit has failed.
+    /// Makes the next commit include the positions that have not changed.
     pub(crate) fn commit_again(&mut self) {
         self.partitions.values_mut().for_each(|own| own.committed = None);
     }

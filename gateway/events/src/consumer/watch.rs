@@ -84,6 +84,9 @@ struct BrokerWatch {
 impl BrokerWatch {
     fn look(&mut self, owned: &[(Arc<str>, i32)]) -> anyhow::Result<()> {
         self.compare_topic_ids(owned)?;
+        // A commit can fail, usually during a rebalance. librdkafka reports that only to `offset_commit_cb`, which
+        // `rdkafka` does not set. So the last offset before a quiet time is committed again and again.
+        self.progress.lock().commit_again();
         let lacking = self.progress.lock().without_offset();
         if !lacking.is_empty() {
             for beginning in self.scanner.beginnings(&lacking)? {

@@ -56,13 +56,6 @@ impl ClientContext for Member {
 }
 
 impl ConsumerContext for Member {
-    /// Without this, the last offset before a quiet time would stay uncommitted.
-    fn commit_callback(&self, result: KafkaResult<()>, _: &TopicPartitionList) {
-        if result.is_err() {
-            self.progress.lock().commit_again();
-        }
-    }
-
     fn rebalance(
         &self,
         consumer: &BaseConsumer<Self>,
