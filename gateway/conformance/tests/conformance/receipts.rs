@@ -54,7 +54,7 @@ fn an_api_that_keeps_the_contract_passes_every_case_and_the_guide_names_them() {
 fn each_step_of_the_contract_has_an_api_that_breaks_it_and_is_refused() {
     let broken = [
         ("insert each `ID`", Form::ReadThenWrite, "receipt-twins", "ran 8 times"),
-        ("already contains a response", Form::FoundWithout("Location"), "receipt-repeat", "Location"),
+        ("contains a response", Form::FoundWithout("Location"), "receipt-repeat", "Location"),
         ("do the work", Form::EffectFirst, "receipt-answer-fails", "its effect stayed"),
         ("fails or refuses", Form::StoresRefusals, "receipt-refusal", "the 429 is confirmed"),
         ("before you respond", Form::AnswersBeforeCommit, "receipt-effect-commit", "before its"),
