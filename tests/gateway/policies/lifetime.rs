@@ -115,6 +115,22 @@ async fn a_start_counts_with_the_longer_retention_of_an_earlier_policy() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_overlap_from_the_running_gateway_covers_the_longer_retention_of_an_earlier_policy() {
+    let (upstream, store) = (Upstream::start().await, Store::redis());
+    let policy = |operation: &str, retention: &str| {
+        Policy::with(&upstream)
+            .route(Route::guarded(operation, PAYMENTS).set("retention", retention))
+    };
+    serve(&store, policy("old", "\"30d\"")).await;
+    let_days_pass(&store, 3);
+    // This start enters its own policy into the history, so the first one is no longer the latest.
+    serve(&store, policy("old", "\"1d\"")).await;
+    let gateway = Gateway::start(&store, policy("old", "\"1d\"")).await;
+    let written = gateway.reload_as_advised(policy("new", "\"1d\"")).await;
+    assert_eq!(days_until(time_after("until", &written.out)), 121 - 3);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_start_after_the_retention_warns_of_unknown_outcomes_and_of_a_dropped_secret() {
     // Releases up to 0.3.0 do not store the lifetime.
     for is_stored in [true, false] {

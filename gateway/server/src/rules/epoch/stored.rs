@@ -194,8 +194,9 @@ impl StoredRules {
         all
     }
 
-    pub(super) fn operations(&self) -> impl Iterator<Item = &str> {
-        self.guards().map(|guard| guard.operation.as_str())
+    /// Each guarded operation, and for how many seconds its records can live.
+    pub(super) fn lifetimes(&self) -> impl Iterator<Item = (&str, u64)> {
+        self.guards().map(|it| (it.operation.as_str(), it.record_lifetime.unwrap_or(it.known_for)))
     }
 
     fn guards(&self) -> impl Iterator<Item = &StoredGuard> {

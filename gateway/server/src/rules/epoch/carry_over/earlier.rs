@@ -1,6 +1,6 @@
 //! The policies whose keys are carried over, and the key rules that a new route needs from them.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::time::{Duration, SystemTime};
 
 use oncegate_policy::routes::{Guard, PolicySet, Route};
@@ -34,13 +34,16 @@ impl KeyHistory {
         Self { serving: None, stored }
     }
 
-    /// Of the stored rule sets, it keeps those that other gateways serve, and those with a route that may return.
+    /// Of the stored rule sets, it keeps those that other gateways serve, those with a route that may return, and
+    /// those whose records live longer than today's.
     pub(crate) fn of_gateway(serving: &Generation, mut stored: Vec<(Usage, StoredRules)>) -> Self {
         let serving = StoredRules::of(serving);
-        let own: HashSet<&str> = serving.operations().collect();
+        let own: HashMap<&str, u64> = serving.lifetimes().collect();
+        let adds_something =
+            |(name, lifetime): (&str, u64)| own.get(name).is_none_or(|own| lifetime > *own);
         let in_force = in_force(stored.iter().map(|(used, _)| (used, used.clone())).collect());
         stored.retain(|(used, rules)| {
-            in_force.contains(used) || rules.operations().any(|name| !own.contains(name))
+            in_force.contains(used) || rules.lifetimes().any(adds_something)
         });
         Self { serving: Some(serving), stored }
     }
