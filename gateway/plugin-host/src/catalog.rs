@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::Mutex as AsyncMutex;
+use tokio::sync::{Mutex as AsyncMutex, OnceCell};
 use tokio::task::JoinError;
 use tokio::time::timeout;
 use wasmtime::Engine;
@@ -40,6 +40,9 @@ pub(crate) struct CompiledComponent {
     pub(crate) protocol: ProtocolExports,
     /// Whether it has the exports that a snapshot needs (see `instrument`).
     pub(crate) is_instrumented: bool,
+    /// Whether it needs no snapshot without `config`. This is measured once, so that a reload cannot
+    /// come to another result and compile a snapshot.
+    pub(crate) is_initialised: OnceCell<bool>,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -204,6 +207,7 @@ fn link(
         probes,
         protocol,
         is_instrumented: false,
+        is_initialised: OnceCell::new(),
     })
 }
 

@@ -17,8 +17,9 @@
 //! component. Without settings, a snapshot makes such a plugin no faster, so it gets none.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use nix::time::ClockId;
 use wasmtime_wizer::ComponentInstanceState;
 
 use crate::catalog::{CatalogKey, CompiledComponent};
@@ -37,10 +38,10 @@ const SNAPSHOTS_MAX: usize = 4;
 const QUICK_CONFIGURE: Duration = Duration::from_millis(2);
 /// A smaller component compiles so quickly that it always gets a snapshot.
 const LARGE_BYTES: usize = 1 << 20;
-/// For a `configure` that does no work. An interpreter needs up to a millisecond for the page faults
-/// of its first call.
+/// The CPU time of a `configure` that does no work. An interpreter needs a millisecond or two for
+/// the page faults of its first call.
 const IDLE_CONFIGURE: Duration = Duration::from_millis(5);
-/// The fastest attempt counts, so that a busy machine comes to the same result.
+/// The fastest attempt counts, because the first one finds cold caches.
 const ATTEMPTS: usize = 5;
 
 /// The inputs of a snapshot.
@@ -69,7 +70,10 @@ impl<'a> SnapshotBuilder<'a> {
         if took <= QUICK_CONFIGURE && catalog.other_snapshots(&key) >= SNAPSHOTS_MAX {
             return None;
         }
-        if self.component_bytes >= LARGE_BYTES && config == "{}" && self.is_initialised().await {
+        if self.component_bytes >= LARGE_BYTES
+            && config == "{}"
+            && *self.compiled.is_initialised.get_or_init(|| self.is_initialised()).await
+        {
             return None;
         }
         let result =
@@ -90,11 +94,11 @@ impl<'a> SnapshotBuilder<'a> {
             else {
                 return false;
             };
-            let started = Instant::now();
+            let started = cpu_time();
             if instance.configure().await.is_err() || instance.has_allocated() {
                 return false;
             }
-            let took = started.elapsed();
+            let took = cpu_time().saturating_sub(started);
             tracing::debug!(plugin = self.environment.name, ?took, "`configure` was timed");
             if took <= IDLE_CONFIGURE {
                 return true;
@@ -125,6 +129,12 @@ impl<'a> SnapshotBuilder<'a> {
         let compiling = catalog.compile(self.digest, bytes, Wasi::None, Origin::Host);
         compiling.await.map_err(|error| error.to_string())
     }
+}
+
+/// The CPU time of this thread. A plugin is loaded on a single thread. Unlike the time on the clock,
+/// this does not grow while other processes use the CPU.
+fn cpu_time() -> Duration {
+    ClockId::CLOCK_THREAD_CPUTIME_ID.now().map(Duration::from).unwrap_or_default()
 }
 
 /// Gives wizer the state of an instance, through the accessors that instrumentation added.
