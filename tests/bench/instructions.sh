@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Instructions for one call of each part that `benches/parts.rs` measures without running a plugin, and
 # for whole requests in the gateway of `make build`, beside the numbers that are kept in `instructions.txt`.
-# A request has two more numbers there: its allocations, and its clock reads.
+# A request has two more numbers there: its allocations, and its clock reads. `receipt` is what a receipt adds.
 # Fails when a number is over a tenth higher than that, or when a receipt adds over 5 % to a first execution.
 # `instructions.sh keep` writes the numbers anew.
 #
@@ -72,7 +72,7 @@ echo "$measured" | awk -v tolerance=$tolerance_percent -v receipt_max=$receipt_p
   }
   END {
     renew = "`make bench-instructions KEEP=keep`"
-    receipt = 100 * (now["request::with_receipt"] / now["request::first"] - 1)
+    receipt = 100 * now["receipt"] / now["request::first"]
     printf "instructions: a receipt adds %+.1f %% to a first execution, at most %d %%\n", receipt, receipt_max
     if (new) print "instructions: nothing is kept for:" new ". Keep that by " renew
     if (cheap) print "instructions: cheaper than what is kept:" cheap ". Keep that by " renew

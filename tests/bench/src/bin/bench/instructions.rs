@@ -3,6 +3,9 @@
 //!
 //! Requests are sequential, so each takes the same steps on any machine. Timers can only add to a count, so
 //! the minimum of several turns is used.
+//!
+//! What remains of the timers varies by about as much as a receipt costs. So that cost is measured only in the
+//! tasks that handle a request's headers, where no timer runs.
 
 use std::fs;
 use std::path::Path;
@@ -36,6 +39,11 @@ const KINDS: [(&str, &str, u16); 7] = [
 /// How the names of the counted functions end. A buffer that grows counts as an allocation.
 const ALLOCATING: [&str; 3] = ["__rust_alloc", "__rust_alloc_zeroed", "__rust_realloc"];
 const READING_CLOCK: [&str; 1] = ["clock_gettime"];
+/// The tasks of the client's connection and of the execution, and the task of the upstream connection.
+const REQUEST_TASKS: [&str; 2] = [
+    "task_tracker::TrackedFuture<F> as core::future::future::Future>::poll",
+    "client::conn::http1::upgrades::UpgradeableConnection<I,B> as core::future::future::Future>::poll",
+];
 
 const SETTINGS: &[(&str, &str)] = &[
     // valgrind cannot reserve the address space for more instances.
@@ -83,13 +91,14 @@ pub(crate) fn print(scratch: &Path) -> Result<()> {
             let load = format!("{load} {ONE_BY_ONE} --requests {REQUESTS}");
             LoadRun::start(gateway, &load)?.answered(status).context(name)?;
             tell_valgrind(gateway, "dump")?;
-            let counted = counts_in(&format!("{counts}.{dumps}"))?;
+            let counted = counts_in(&read_dump(&counts, dumps)?)?;
             least = std::array::from_fn(|n| least[n].min(counted[n]));
         }
         let [instructions, allocations, clock_reads] =
             least.map(|count| (count + REQUESTS / 2) / REQUESTS);
         println!("request::{name} {instructions} {allocations} {clock_reads}");
     }
+    println!("receipt {}", added_by_receipt(&counts)?);
     // After a fallback, the count would be that of another kind of request.
     let log = fs::read_to_string(scratch.join("counted.log"))?;
     ensure!(!log.contains("Idempotency-Receipt"), "the receipts were not confirmed:\n{log}");
@@ -120,26 +129,59 @@ fn tell_valgrind(gateway: &Process, command: &str) -> Result<()> {
     Ok(())
 }
 
-/// Instructions, allocations and clock reads since the dump before this one.
-fn counts_in(dump: &str) -> Result<[u64; 3]> {
-    let text = fs::read_to_string(dump).context("valgrind wrote no counts")?;
-    let total = text.lines().find_map(|line| line.strip_prefix("totals: "));
-    let total = total.context("valgrind's counts have no total")?.trim().parse()?;
-    Ok([total, calls_of(&ALLOCATING, &text)?, calls_of(&READING_CLOCK, &text)?])
+/// A dump has the counts since the dump before it. The first has the number 1.
+fn read_dump(counts: &str, number: usize) -> Result<String> {
+    fs::read_to_string(format!("{counts}.{number}")).context("valgrind wrote no counts")
 }
 
-/// In a dump, `cfn=NAME` names a called function, and `calls=COUNT POSITION` follows it.
-fn calls_of(functions: &[&str], dump: &str) -> Result<u64> {
-    let (mut calls, mut is_counted) = (0, false);
-    for line in dump.lines() {
+/// Instructions, allocations and clock reads.
+fn counts_in(dump: &str) -> Result<[u64; 3]> {
+    let total = dump.lines().find_map(|line| line.strip_prefix("totals: "));
+    let total = total.context("valgrind's counts have no total")?.trim().parse()?;
+    Ok([total, calls_of(&ALLOCATING, dump)?.count, calls_of(&READING_CLOCK, dump)?.count])
+}
+
+/// The instructions that a receipt adds to one first execution.
+fn added_by_receipt(counts: &str) -> Result<u64> {
+    let in_request_tasks = |name: &str| -> Result<u64> {
+        let kind = KINDS.iter().position(|(it, ..)| *it == name).context("an unknown kind")?;
+        let mut least = u64::MAX;
+        for turn in 1..=TURNS {
+            let dump = read_dump(counts, kind * TURNS + turn)?;
+            let tasks = REQUEST_TASKS.iter().map(|task| Ok(calls_of(&[task], &dump)?.instructions));
+            least = least.min(tasks.sum::<Result<u64>>()?);
+        }
+        Ok(least / REQUESTS)
+    };
+    let added = in_request_tasks("with_receipt")?.checked_sub(in_request_tasks("first")?);
+    added.context("a request with a receipt was cheaper than one without")
+}
+
+#[derive(Default)]
+struct Calls {
+    count: u64,
+    /// Includes the functions that are called in turn.
+    instructions: u64,
+}
+
+/// In a dump, `cfn=NAME` names a called function. `calls=COUNT POSITION` and `POSITION INSTRUCTIONS` follow it.
+fn calls_of(functions: &[&str], dump: &str) -> Result<Calls> {
+    let (mut calls, mut is_counted) = (Calls::default(), false);
+    let mut lines = dump.lines();
+    while let Some(line) = lines.next() {
         if let Some(name) = line.strip_prefix("cfn=") {
             // The C library's names have a version after `@`.
             let name = name.split('@').next().unwrap_or_default();
             is_counted = functions.iter().any(|function| name.ends_with(function));
         } else if let Some(call) = line.strip_prefix("calls=").filter(|_| is_counted) {
-            calls += call.split(' ').next().unwrap_or_default().parse::<u64>()?;
+            calls.count += call.split(' ').next().unwrap_or_default().parse::<u64>()?;
+            let cost = lines.next().and_then(|line| line.split_whitespace().nth(1));
+            calls.instructions += cost.unwrap_or("0").parse::<u64>()?;
         }
     }
-    ensure!(calls > 0, "valgrind saw no call of {functions:?}. Is the gateway a debug build?");
+    ensure!(
+        calls.count > 0,
+        "valgrind saw no call of {functions:?}. Is the gateway a debug build?"
+    );
     Ok(calls)
 }
