@@ -6,9 +6,10 @@
 # `instructions.sh keep` writes the numbers anew.
 #
 # For a part, two runs with different numbers of calls are subtracted, so that the start does not count.
-# Parts vary by up to 3 %, since maps have other seeds in every process. Requests vary by up to 5 % on a
-# busy machine, because of timers, and their clock reads by more. valgrind shows every program the same
-# processor, so the model hardly matters; the compiler does, and rust-toolchain.toml pins it.
+# Parts vary by up to 3 %, since maps have other seeds in every process. Run this on an idle machine:
+# on a busy one, timers add up to 5 % to the instructions of a request, and over 10 % to its allocations.
+# valgrind shows every program the same processor, so the model hardly matters; the compiler does, and
+# rust-toolchain.toml pins it.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
