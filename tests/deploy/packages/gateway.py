@@ -23,9 +23,16 @@ from place import USER, Debian, Failed, Image, Place, expect, free_ports, unpack
 
 # Free loopback ports.
 ADDRESSES = {"ONCEGATE_LISTENER__ADDRESS": "127.0.0.1:0", "ONCEGATE_ADMIN__ADDRESS": "127.0.0.1:0"}
+# QEMU translates code when it first runs. A plugin's first call then takes more than the default limit of 100 ms.
+EMULATED = {"ONCEGATE_PLUGIN_LIMITS__WALL_TIME": "10s"}
 # Where the payments service is in the policies that are shipped.
 ENDPOINT = "http://127.0.0.1:9001"
 HELM = "target/deploy-check/bin/helm"
+
+
+def variables(processor: str) -> dict[str, str]:
+    """The settings that differ from the package's defaults."""
+    return ADDRESSES if processor == platform.machine() else ADDRESSES | EMULATED
 
 
 def ask(
@@ -77,7 +84,7 @@ def from_archive(processor: str, file: pathlib.Path, empty: pathlib.Path) -> typ
     """Gives the addresses of the gateway and of the payments service."""
     folder = unpack(file, empty)
     expect_notices(folder / "THIRD-PARTY-NOTICES")
-    place = Place(directory=folder, environment=ADDRESSES, processor=processor)
+    place = Place(directory=folder, environment=variables(processor), processor=processor)
     with place.payments("./oncegate") as payments:
         (folder / "my-policies").mkdir()
         write_policy(folder / "policies/demo.toml", folder / "my-policies/payments.toml", payments)
@@ -97,7 +104,7 @@ def try_debian(processor: str, file: pathlib.Path, root: pathlib.Path) -> None:
     state = root / "var/lib" / package.service["StateDirectory"]
     state.mkdir(mode=int(package.service["StateDirectoryMode"], 8))
     os.chown(state, USER, USER)
-    place = package.place(ADDRESSES)
+    place = package.place(variables(processor))
 
     policy = root / "etc/oncegate/payments.toml"
     with place.payments("/usr/bin/oncegate") as payments:
@@ -113,7 +120,7 @@ class GatewayImage(Image):
     """Its programs listen on free loopback ports, whatever the image or the chart says."""
 
     def place(self, environment: dict[str, str]) -> Place:
-        return super().place(environment | ADDRESSES)
+        return super().place(environment | variables(self.processor))
 
 
 def try_image(processor: str, file: pathlib.Path, scratch: pathlib.Path) -> None:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from place import Failed, Place, expect, output_of, unpack
 
-from gateway import ADDRESSES
+from gateway import variables
 
 WORDS_MAX = 400
 COMMANDS = 3
@@ -23,8 +23,8 @@ def try_readme(processor: str, file: Path, empty: Path) -> None:
     expect("commands until the first replay", len(commands), COMMANDS)
     init, serve, curl = commands
 
-    # Only the ports differ from the README: these are free.
-    place = Place(directory=folder, environment=ADDRESSES, processor=processor)
+    # Unlike in the README, the ports are free ones.
+    place = Place(directory=folder, environment=variables(processor), processor=processor)
     with place.payments("./oncegate") as api:
         place.run(*shlex.split(init.replace("127.0.0.1:9001", api.removeprefix("http://"))))
         with place.gateway(shlex.split(serve)) as [gateway, _]:
