@@ -38,8 +38,10 @@ const SHOPPERS: usize = 2;
 const SHOPPING_PAUSE: Duration = Duration::from_millis(200);
 /// The route's `retention` in the right policy.
 const RETENTION: &str = "24h";
-/// Both timeouts are long, so that a busy machine adds no faults of its own.
+/// The timeouts are long, so that a busy machine adds no faults of its own.
 const STORE_TIMEOUT: &str = "10s";
+/// Thousands of clients connect at once, and some send their request only after the last one has connected.
+const FIRST_BYTE_TIMEOUT: &str = "5m";
 const UPSTREAM_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// The size of a drill.
@@ -277,6 +279,7 @@ impl Day {
     async fn start(&self, name: &'static str) {
         let launch = (self.rig.fleet.launch(name))
             .env("ONCEGATE_STORE__TIMEOUT", STORE_TIMEOUT)
+            .env("ONCEGATE_LISTENER__FIRST_BYTE_TIMEOUT", FIRST_BYTE_TIMEOUT)
             .env("ONCEGATE_ADMIN__AUDIT_LOG", &self.audit_log(name).display().to_string());
         self.rig.fleet.add(name, launch).await;
     }
