@@ -1,6 +1,6 @@
 //! Finds where the values in JSON text begin and end.
 //!
-//! `plugins/rpc` compiles this file too. So it may use only `std` and `memchr`, and after a change you must
+//! `plugins/built-in/crates/rpc` compiles this file too. So it may use only `std` and `memchr`, and after a change you must
 //! run `make plugins`.
 
 use std::ops::Range;

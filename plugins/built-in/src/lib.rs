@@ -2,7 +2,7 @@
 //! exactly like a file that a policy names.
 //!
 //! They lie here compiled, so that building the program needs no WebAssembly target. `make plugins`
-//! writes them anew, and `plugins/generate` tests that they are what their sources give.
+//! writes them anew, and `plugins/tools/generate` tests that they are what their sources give.
 
 macro_rules! components {
     ($($name:literal),+ $(,)?) => {
@@ -10,7 +10,7 @@ macro_rules! components {
     };
 }
 
-/// Name and bytes of each; the source of `NAME` is `plugins/NAME`.
+/// Name and bytes of each; the source of `NAME` is `plugins/built-in/crates/NAME`.
 pub const COMPONENTS: &[(&str, &[u8])] = components![
     "header-key",
     "fingerprint",
@@ -27,7 +27,7 @@ pub const COMPONENTS: &[(&str, &[u8])] = components![
 /// A built-in plugin as an earlier release had it. The gateway runs it to find the records of that release.
 #[derive(Clone, Copy, Debug)]
 pub struct Frozen {
-    /// The component, from `plugins/frozen`.
+    /// The component, from `plugins/built-in/frozen`.
     pub component: &'static [u8],
     /// The members of a configuration that it accepts.
     pub settings: &'static [&'static str],
@@ -37,11 +37,11 @@ pub struct Frozen {
 pub fn frozen(name: &str) -> Option<Frozen> {
     match name {
         "graphql" => Some(Frozen {
-            component: include_bytes!("../../frozen/0.1.0/graphql.wasm"),
+            component: include_bytes!("../frozen/0.1.0/graphql.wasm"),
             settings: &["variables", "required", "scope", "retention_ms"],
         }),
         "webhook-id" => Some(Frozen {
-            component: include_bytes!("../../frozen/0.1.0/webhook-id.wasm"),
+            component: include_bytes!("../frozen/0.1.0/webhook-id.wasm"),
             settings: &["style", "required", "scope", "retention_ms"],
         }),
         _ => None,
@@ -52,11 +52,11 @@ pub fn frozen(name: &str) -> Option<Frozen> {
 pub fn frozen_0_2(name: &str, style: Option<&str>) -> Option<Frozen> {
     match (name, style) {
         ("graphql", _) => Some(Frozen {
-            component: include_bytes!("../../frozen/0.2.0/graphql.wasm"),
+            component: include_bytes!("../frozen/0.2.0/graphql.wasm"),
             settings: &["variables", "mutations", "required", "scope", "retention_ms"],
         }),
         ("webhook-id", Some("shopify-event")) => Some(Frozen {
-            component: include_bytes!("../../frozen/0.2.0/webhook-id.wasm"),
+            component: include_bytes!("../frozen/0.2.0/webhook-id.wasm"),
             settings: &["style", "required", "scope", "retention_ms"],
         }),
         _ => None,
@@ -72,7 +72,7 @@ pub mod internal {
     pub fn frozen_0_3(name: &str, style: Option<&str>) -> Option<Frozen> {
         match (name, style) {
             ("webhook-id", Some("shopify" | "shopify-event")) => Some(Frozen {
-                component: include_bytes!("../../frozen/0.3.0/webhook-id.wasm"),
+                component: include_bytes!("../frozen/0.3.0/webhook-id.wasm"),
                 settings: &["style", "required", "scope", "retention_ms"],
             }),
             _ => None,

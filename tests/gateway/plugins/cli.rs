@@ -59,7 +59,8 @@ fn check_warns_of_a_collision_only_if_the_fingerprint_misses_it() {
 
 #[test]
 fn check_warns_of_the_fingerprint_of_a_released_template() {
-    let component = repository().join("plugins/kept/1.0/order-key-c.wasm").display().to_string();
+    let component =
+        repository().join("tests/plugins/released/1.0/order-key-c.wasm").display().to_string();
     let (printed, warnings) = check(&component, "{}", &[]);
     let warning = "warning: the fingerprint ignores the method, the path and the query: ";
     assert!(warnings.contains(warning), "{warnings}");
@@ -94,12 +95,12 @@ fn check_warns_that_receipts_treat_a_key_from_the_whole_body_as_an_id() {
     let line = r#"{"url":"/pay","headers":[["X-Order","SO-17"]],"body":"{\"cart\":1}"}"#;
     let requests = file(&directory, "r.jsonl", line);
     for (component, config, warns) in [
-        ("built-in/composite.wasm", r#"{"key":["body"]}"#, true),
-        ("built-in/composite.wasm", r#"{"key":["json:/cart"]}"#, false),
+        ("plugins/built-in/composite.wasm", r#"{"key":["body"]}"#, true),
+        ("plugins/built-in/composite.wasm", r#"{"key":["json:/cart"]}"#, false),
         // It uses the body only if the request lacks its header.
-        ("kept/1.0/order-key-c.wasm", "{}", true),
+        ("tests/plugins/released/1.0/order-key-c.wasm", "{}", true),
     ] {
-        let component = repository().join("plugins").join(component).display().to_string();
+        let component = repository().join(component).display().to_string();
         let (_, warnings) = check(&component, config, &[&requests]);
         assert_eq!(warnings.contains("`builtin:fingerprint`"), warns, "{config}: {warnings}");
     }
@@ -290,8 +291,9 @@ fn compare_finds_a_record_by_the_fingerprint_after_or() {
     });
     let request = serde_json::json!({ "url": "/graphql", "body": body.to_string() });
     let requests = file(&directory, "r.jsonl", request.to_string());
-    let [old, new] = ["plugins/frozen/0.1.0/graphql.wasm", "plugins/built-in/graphql.wasm"]
-        .map(|path| repository().join(path).display().to_string());
+    let [old, new] =
+        ["plugins/built-in/frozen/0.1.0/graphql.wasm", "plugins/built-in/graphql.wasm"]
+            .map(|path| repository().join(path).display().to_string());
     let shown = printed(&["compare", &old, &new, &requests]);
     assert!(shown.contains("the record is found\n  fingerprint "), "{shown}");
     assert_eq!(plugin(&["compare", &new, &old, &requests]).status.code(), Some(1));

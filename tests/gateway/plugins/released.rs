@@ -31,7 +31,7 @@ fn built(version: &Path) -> Vec<PathBuf> {
 
 #[test]
 fn a_plugin_of_a_released_template_gives_the_keys_it_gave() {
-    let version = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../plugins/kept/1.0");
+    let version = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/plugins/released/1.0");
     let expected = fs::read_to_string(version.join("order-key.answers.jsonl")).expect("answers");
     let components = built(&version);
     assert!(components.len() >= 2, "{components:?}");

@@ -39,7 +39,7 @@ fn a_dependency_between_suites_is_found() {
         ("tests/support", "tests/rig", false),
         ("tests/bench", "gateway/store", true),
         ("gateway/server", "tests/fuzz", true),
-        ("tests/support", "plugins/build", true),
+        ("tests/support", "plugins/tools/build", true),
         ("tests/interop/clients", "tests/interop/neighbours", false),
         ("tests/interop/events", "tests/bench", false),
         ("tests/gateway", "tests/scenarios", false),

@@ -1,5 +1,5 @@
 //! Compiled plugins of every released version of the interface must still load and give the same
-//! keys. Never change a file in `plugins/kept` to pass this test: running systems would break.
+//! keys. Never change a file in `tests/plugins/released` to pass this test: running systems would break.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -112,7 +112,7 @@ async fn answers(plugin: &Plugin) -> String {
 
 #[tokio::test]
 async fn a_plugin_of_every_released_version_gives_the_keys_it_gave() {
-    let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../plugins/kept");
+    let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/plugins/released");
     let host = host();
     let mut versions = 0;
     for entry in fs::read_dir(&kept).expect("what is kept") {

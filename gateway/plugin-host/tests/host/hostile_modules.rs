@@ -1,4 +1,4 @@
-//! Hand-written guests in the text format, from `plugins/hostile/modules`. A comment in each file
+//! Hand-written guests in the text format, from `tests/plugins/hostile/modules`. A comment in each file
 //! gives the error code that loading it must return.
 
 use std::fs;
@@ -11,8 +11,8 @@ use wit_parser::Resolve;
 
 use crate::support::{host_with, source};
 
-fn plugins(path: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../plugins").join(path)
+fn in_repository(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)
 }
 
 /// Encodes a module as a component, for a world with all imports that these modules use.
@@ -22,8 +22,9 @@ pub(crate) fn component(text: &str) -> Vec<u8> {
         return bytes;
     }
     let mut resolve = Resolve::default();
-    resolve.push_path(plugins("wit")).expect("the interface");
-    let (package, _) = resolve.push_path(plugins("hostile/modules/wasi.wit")).expect("WASI");
+    resolve.push_path(in_repository("plugins/wit")).expect("the interface");
+    let (package, _) =
+        resolve.push_path(in_repository("tests/plugins/hostile/modules/wasi.wit")).expect("WASI");
     let world = resolve.select_world(&[package], Some("guest")).expect("its world");
     embed_component_metadata(&mut bytes, &resolve, world, StringEncoding::UTF8).expect("embedded");
     let encoded =
@@ -39,7 +40,8 @@ fn directive<'t>(text: &'t str, name: &str) -> Option<&'t str> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_module_is_refused_by_its_code() {
     let host = host_with(|limits| limits.compile_time = Duration::from_secs(20));
-    let entries = fs::read_dir(plugins("hostile/modules")).expect("the modules");
+    let entries =
+        fs::read_dir(in_repository("tests/plugins/hostile/modules")).expect("the modules");
     let mut files: Vec<PathBuf> = entries.map(|entry| entry.expect("an entry").path()).collect();
     files.retain(|file| file.extension().is_some_and(|end| end == "wat"));
     files.sort();

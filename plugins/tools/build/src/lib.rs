@@ -215,7 +215,7 @@ const OUTER_VARIABLES: &[&str] = &[
 /// else to build them from.
 fn workspace() -> &'static Path {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-    here.ancestors().nth(2).unwrap_or(here)
+    here.ancestors().nth(3).unwrap_or(here)
 }
 
 #[cfg(test)]

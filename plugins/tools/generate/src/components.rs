@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 
 use crate::Generated;
 
-/// The built-in plugins; the source of `NAME` is `plugins/NAME`.
+/// The built-in plugins; the source of `NAME` is `plugins/built-in/crates/NAME`.
 const BUILT_IN: [&str; 10] = [
     "composite",
     "fingerprint",

@@ -19,7 +19,8 @@ pub struct Generated {
 impl Generated {
     fn new(path: impl AsRef<Path>, content: impl Into<Vec<u8>>) -> Self {
         let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-        Self { path: here.with_file_name("").join(path), content: content.into() }
+        let plugins = here.ancestors().nth(2).unwrap_or(here);
+        Self { path: plugins.join(path), content: content.into() }
     }
 
     /// Whether the file is up to date. The layout of Go files is ignored, because not every machine

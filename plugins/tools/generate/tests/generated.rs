@@ -13,6 +13,10 @@ fn files(folder: &Path) -> BTreeSet<PathBuf> {
     entries.flat_map(|path| if path.is_dir() { files(&path) } else { [path].into() }).collect()
 }
 
+fn plugins() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("the folder `plugins`")
+}
+
 #[test]
 fn generated_files_are_what_their_sources_give() {
     let generated = oncegate_plugins_generate::all().expect("everything can be made");
@@ -26,10 +30,9 @@ fn generated_files_are_what_their_sources_give() {
         stale.join(", ")
     );
 
-    let plugins = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("");
     let generated: BTreeSet<PathBuf> = generated.into_iter().map(|file| file.path).collect();
     for folder in ["built-in", "bindings"] {
-        for file in files(&plugins.join(folder)) {
+        for file in files(&plugins().join(folder)) {
             assert!(generated.contains(&file), "nothing generates {}", file.display());
         }
     }
@@ -37,7 +40,7 @@ fn generated_files_are_what_their_sources_give() {
 
 #[test]
 fn each_built_in_plugin_comes_inside_the_program() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("built-in");
+    let folder = plugins().join("built-in");
     for file in files(&folder) {
         let name = file.file_stem().and_then(|name| name.to_str()).expect("a name");
         let component = oncegate_built_in::component(name);

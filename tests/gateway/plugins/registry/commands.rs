@@ -54,7 +54,7 @@ async fn push_publishes_the_cncf_layout_and_prints_the_line_for_the_policy() {
 async fn push_gives_a_component_the_digest_that_release_0_4_gave_it() {
     let site = Site::new(Login::Basic).await;
     site.log_in(&json!({ "auth": auth(PASSWORD) }));
-    let component = repository().join("plugins/kept/1.0/order-key-c.wasm");
+    let component = repository().join("tests/plugins/released/1.0/order-key-c.wasm");
     let target = format!("oci://{}/{REPOSITORY}:1.0", site.registry.address);
     let mut command = site.command();
     command.args(["plugin", "push", "--wall-time", "5000"]).arg(component).arg(target);

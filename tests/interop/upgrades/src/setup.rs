@@ -98,7 +98,10 @@ impl Setup {
 
 pub(crate) fn write_policy(catalogue: &Catalogue, folder: &Path) {
     copy(&here("policy"), folder);
-    copy(&here("../../../plugins/kept/1.0/order-key-c.wasm"), &folder.join("order-key.wasm"));
+    copy(
+        &here("../../../tests/plugins/released/1.0/order-key-c.wasm"),
+        &folder.join("order-key.wasm"),
+    );
     write(&folder.join("keys.json"), &catalogue.keys);
 }
 

@@ -3,7 +3,7 @@
 //! The request header `X-Hostile` names the behaviour. Without it, the configuration's `behaviour`
 //! does. Without both, it is a small JSON-RPC plugin with the key in `Idempotency-Key`.
 //!
-//! It is not part of `plugins/hostile`, because these exports change how a route works.
+//! It is not part of `tests/plugins/hostile`, because these exports change how a route works.
 
 #![cfg_attr(target_arch = "wasm32", no_std)]
 

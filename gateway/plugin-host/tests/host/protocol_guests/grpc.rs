@@ -1,4 +1,4 @@
-//! `builtin:grpc`. The tests of its protobuf reader are in `plugins/grpc`.
+//! `builtin:grpc`. The tests of its protobuf reader are in `plugins/built-in/crates/grpc`.
 
 use std::io::Write as _;
 

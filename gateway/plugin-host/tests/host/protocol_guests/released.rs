@@ -1,4 +1,4 @@
-//! The released plugins of interfaces 1.2 and 1.3, in `plugins/kept`. Never change a file there, or an answer
+//! The released plugins of interfaces 1.2 and 1.3, in `tests/plugins/released`. Never change a file there, or an answer
 //! here, to pass this test: running systems would break.
 
 use std::path::Path;
@@ -6,7 +6,8 @@ use std::path::Path;
 use super::*;
 
 async fn released(file: &str, config: &str) -> Guest {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../plugins/kept").join(file);
+    let path =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/plugins/released").join(file);
     let bytes = std::fs::read(path).expect("a component").into();
     let source = PluginSource { bytes, ..source("oncegate-header-key", config) };
     Guest(host().load(source).await.expect("a released plugin loads for ever"))

@@ -1,4 +1,4 @@
-//! `builtin:json-rpc`: guards calls of JSON-RPC 2.0. The code is in `plugins/rpc`.
+//! `builtin:json-rpc`: guards calls of JSON-RPC 2.0. The code is in `plugins/built-in/crates/rpc`.
 
 use oncegate_plugin_sdk::export;
 use oncegate_rpc::JsonRpc;

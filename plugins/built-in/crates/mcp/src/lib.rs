@@ -1,4 +1,4 @@
-//! `builtin:mcp`: guards tool calls of the Model Context Protocol. The code is in `plugins/rpc`.
+//! `builtin:mcp`: guards tool calls of the Model Context Protocol. The code is in `plugins/built-in/crates/rpc`.
 
 use oncegate_plugin_sdk::export;
 use oncegate_rpc::Mcp;

@@ -9,7 +9,7 @@ mod derive;
 mod interpret;
 mod json;
 #[expect(dead_code, reason = "only the gateway checks the grammar of a whole value")]
-#[path = "../../../gateway/plugin-host/src/json_scanner.rs"]
+#[path = "../../../../../gateway/plugin-host/src/json_scanner.rs"]
 mod json_scanner;
 mod key;
 mod message;

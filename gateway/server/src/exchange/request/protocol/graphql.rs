@@ -41,7 +41,7 @@ impl PersistedDocument {
     }
 
     /// The plugin bypassed the request. It can still get a key, from the client or from an earlier
-    /// record, and then counts as a mutation. The text is that of `plugins/graphql`.
+    /// record, and then counts as a mutation. The text is that of `plugins/built-in/crates/graphql`.
     pub(super) fn from_bypass(reason: &str) -> Option<Self> {
         reason.starts_with("a persisted document").then_some(Self::Mutation)
     }

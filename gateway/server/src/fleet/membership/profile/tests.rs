@@ -10,7 +10,8 @@ use proptest::prelude::*;
 
 use super::*;
 
-const PLUGIN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../plugins/kept/1.0/every.wasm");
+const PLUGIN: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/plugins/released/1.0/every.wasm");
 
 #[tokio::test]
 async fn a_profile_has_the_bytes_that_release_0_4_stores() {
