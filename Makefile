@@ -4,8 +4,6 @@
 SHELL := /bin/bash
 CARGO ?= cargo
 TESTS ?=
-ENGINE := cranelift-assembler-x64 cranelift-codegen cranelift-frontend gimli object regalloc2 wasmparser \
-  wasmtime wasmtime-environ wasmtime-internal-cranelift wasmtime-internal-winch winch-codegen
 BUILT := $(or $(CARGO_TARGET_DIR),target)/debug
 RELEASED := $(or $(CARGO_TARGET_DIR),target)/release
 # For fuzzing: the dependencies with their own checks. They are compiled again for this.
@@ -23,6 +21,10 @@ COMPILER_MEMORY := MALLOC_CONF=thp:always,narenas:1
 
 run: setup-run build-run ## start the gateway in front of a demo service, and print requests to try
 	@exec $(BUILT)/oncegate demo
+
+check: setup-check ## the gateway's unit tests and main cases; last line: tests: N passed, N failed
+	@$(COMPILER_MEMORY) tests/check.sh --no-run
+	@tests/check.sh
 
 quick: build-tests ## the quick unit tests and main cases: run this after each change
 	@tests/run.sh --profile quick $(TESTS)
@@ -293,14 +295,9 @@ build-tests: setup-test
 build-guests: build-tests
 	$(BUILT)/plugins --compile-only
 
-# The program alone, with the features of the whole workspace, so that `make test` shares its dependencies.
-# The engine of the plugins stays unoptimised here, which saves a third of the first build. The built-in ones then
-# take some seconds to load. `make build` has an optimised engine, for plugins of your own and for tests. It
-# compiles our crates again, so here they get no debug assertions, and no data for debuggers or the next build.
+# What `cargo run` builds. All tests reuse it.
 build-run:
-	$(COMPILER_MEMORY) $(CARGO) build --locked --workspace --bin oncegate \
-	  $(foreach part,$(ENGINE) libmimalloc-sys,--config profile.dev.package.$(part).opt-level=0) \
-	  $(foreach option,debug debug-assertions incremental,--config profile.dev.$(option)=false)
+	$(COMPILER_MEMORY) $(CARGO) build --locked --bin oncegate
 
 build-events:
 	$(CARGO) build --locked --workspace --bin oncegate --bin oncegate-events --bin events

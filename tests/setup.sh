@@ -55,6 +55,7 @@ needed=(cc:build-essential)
 for purpose; do
   case $purpose in
     run | plugins | receipts) ;;
+    check) if [ "$EUID" -eq 0 ] || [ -z "$conda" ]; then needed+=(redis-server); fi ;;
     lint) needed+=(python3-venv) ;;
     docs) needed+=(python3-venv npm) ;;
     docs-test) needed+=(python3-venv curl openssl redis-server sqlite3 "$node" npm) ;;
@@ -107,7 +108,7 @@ for purpose; do
       ;;
     upgrades) needed+=(redis-server "$postgres" git faketime xz:xz-utils) ;;
     *)
-      echo "usage: setup.sh run|plugins|test|lint|docs[-test]|openssl|api|edge|neighbours[-quick]|clients[-quick]|recipes[-quick]|receipts[-django|-fastapi|-express|-go|-lint]|deploy|release|packages|aarch64|publish|languages|console|openapi|bench[-full|-instructions]|conformance-peers|events|upgrades …" >&2
+      echo "usage: setup.sh run|check|plugins|test|lint|docs[-test]|openssl|api|edge|neighbours[-quick]|clients[-quick]|recipes[-quick]|receipts[-django|-fastapi|-express|-go|-lint]|deploy|release|packages|aarch64|publish|languages|console|openapi|bench[-full|-instructions]|conformance-peers|events|upgrades …" >&2
       exit 2
       ;;
   esac
@@ -143,7 +144,7 @@ fi
 command -v rustup >/dev/null || fail "rustup is needed: it installs the toolchain that rust-toolchain.toml names"
 toolchain=$(sed -n 's/^channel = "\(.*\)"/\1/p' rust-toolchain.toml)
 parts=(rustc)
-[ "$*" = run ] || parts+=(rustfmt clippy rust-std-wasm32-unknown-unknown)
+[[ $* == run || $* == check ]] || parts+=(rustfmt clippy rust-std-wasm32-unknown-unknown)
 # deploy/release.sh needs llvm-profdata.
 if wanted bench bench-full; then parts+=(llvm-tools); fi
 if wanted packages release bench bench-full; then parts+=("rust-std-$(uname -m)-unknown-linux-musl"); fi
@@ -285,6 +286,11 @@ other_servers() { # folder, requirements file, options of cargo…
 
 if [[ " ${needed[*]} " == *" $node "* ]]; then replace_if_old nodejs "$(node --version)" node npm npx; fi
 if [[ " ${needed[*]} " == *" go:golang-go "* ]]; then replace_if_old go-nocgo "$(go version)" go gofmt; fi
+
+# A user who is not root needs no sudo for `make check`.
+if wanted check && ! command -v redis-server >/dev/null; then
+  from_conda redis-server redis-server target/tools/bin/redis-server
+fi
 
 if wanted test; then cargo_tool cargo-nextest; fi
 

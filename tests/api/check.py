@@ -56,6 +56,9 @@ def document_release():
         print(f"api: documenting release {version}; this takes some minutes, once", file=sys.stderr)
         with tempfile.TemporaryDirectory() as source:
             run("tar", "-xm", "-C", source, input=run("git", "archive", commit))
+            # Today's versions of the dependencies, so that they are compiled only once.
+            shutil.copy(ROOT / "Cargo.lock", source)
+            run(CARGO, "update", "--quiet", "--workspace", "--manifest-path", Path(source) / "Cargo.toml")
             # Another profile than today's. With equal versions, cargo would take one side's crates for the
             # other's. Dependencies are never incremental, so they are shared.
             document(Path(source).resolve(), folder, incremental="0")

@@ -7,9 +7,7 @@ use std::time::SystemTime;
 
 use oncegate_test_support::gateway::{Metrics, binary};
 use oncegate_test_support::live::{LiveWorld, Reader, Version};
-use oncegate_test_support::wait::until;
-use oncegate_test_support::world::payment;
-use oncegate_test_support::{Answer, Gateway, Policy, Request, Upstream};
+use oncegate_test_support::{Gateway, Policy, Request, Upstream};
 
 pub(crate) const ADMIN_TOKEN: &str = "operators-only-0123456789";
 
@@ -75,24 +73,10 @@ pub(crate) fn utc(time: SystemTime) -> String {
     text(&date.stdout).trim().to_owned()
 }
 
-/// The payments route, scoped by the header `Authorization`.
-pub(crate) fn by_authorization(upstream: &Upstream) -> Policy {
-    Policy::payments_with(upstream, "scope", "{ header = \"Authorization\" }")
-}
-
 /// The payments route, scoped by the principal of this authenticator.
 pub(crate) fn authenticated_by(upstream: &Upstream, authenticator: &str) -> Policy {
     Policy::payments_with(upstream, "scope", "{ auth = \"callers\" }")
         .section(&format!("[auth.callers]\n{authenticator}\n"))
-}
-
-/// Retries a payment while the answer is `in-progress`.
-pub(crate) async fn retry_until_finished(gateway: &Gateway, key: &str) -> Answer {
-    until("the key to be free or finished", async || {
-        let answer = gateway.send(payment(key)).await;
-        (answer.outcome() != Some("in-progress")).then_some(answer)
-    })
-    .await
 }
 
 /// What [`retry_outcome`] returns for a retry that is executed.

@@ -10,7 +10,7 @@ use oncegate_test_support::operator::run;
 use oncegate_test_support::redis_wire::RedisWire;
 use oncegate_test_support::upstream::End;
 use oncegate_test_support::world::{BODY, KEY, payment};
-use oncegate_test_support::{Connection, Gate, Reply, Request, Store, Upstream};
+use oncegate_test_support::{Connection, Gate, Reply, Request, Store, StoreKind, Upstream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -134,4 +134,10 @@ fn progress_lines_of_a_slow_command_are_not_among_its_errors() {
     let printed = format!("compiling plugins …\nown.wasm: compiling …\n{errors}");
     let output = run(Command::new("sh").args(["-c", "printf %s \"$0\" >&2", &printed]));
     assert_eq!(output.err, errors);
+}
+
+#[test]
+fn a_store_is_named_by_its_url() {
+    assert!(Store::start(StoreKind::Embedded).url().starts_with("embedded:"));
+    assert!(Store::start(StoreKind::Redis).url().starts_with("redis://"));
 }

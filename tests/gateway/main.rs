@@ -1,9 +1,8 @@
 //! Black-box tests: they run the real gateway and talk to it over sockets.
 //!
-//! The modules are subjects. `cases` has the main cases, which `make quick` runs. A test whose name
+//! The modules are subjects. The main cases are in `gateway/oncegate/tests`. A test whose name
 //! begins with `fault_` and an id is a row of the fault matrix, `docs/internals/faults.md`.
 
-mod cases;
 mod clicks;
 mod common;
 mod contracts;

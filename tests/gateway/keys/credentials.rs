@@ -1,9 +1,7 @@
 //! `Authorization` schemes that sign each attempt again.
 
-use oncegate_test_support::world::{KEY, payment};
+use oncegate_test_support::world::{KEY, by_authorization, payment};
 use oncegate_test_support::{StoreKind, World, case};
-
-use crate::common::by_authorization;
 
 /// `Authorization` in each scheme: two attempts of one caller, and one of another caller.
 const SIGNATURES: [[&str; 3]; 8] = [

@@ -8,12 +8,12 @@ use std::collections::BTreeSet;
 use oncegate_test_support::gateway::Launch;
 use oncegate_test_support::policy::{OPERATION, PAYMENTS};
 use oncegate_test_support::wait::patiently;
-use oncegate_test_support::world::payment;
+use oncegate_test_support::world::{payment, retry_until_finished};
 use oncegate_test_support::{
     Answer, Connection, Gate, Gateway, Policy, Reply, Route, Store, Upstream,
 };
 
-use crate::common::{observed, retry_until_finished, runs_of};
+use crate::common::{observed, runs_of};
 
 /// The outcome of a retry at the other gateway, after the lease has expired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

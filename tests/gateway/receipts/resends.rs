@@ -6,13 +6,13 @@ use oncegate_test_support::gateway::Launch;
 use oncegate_test_support::policy::{OPERATION, PAYMENTS};
 use oncegate_test_support::receipts::{HEADER, Shop, cut, receipt_of};
 use oncegate_test_support::wait::until;
-use oncegate_test_support::world::{BODY, KEY, payment, payment_of};
+use oncegate_test_support::world::{BODY, KEY, payment, payment_of, retry_until_finished};
 use oncegate_test_support::{
     Gate, Gateway, Policy, Reply, Request, Route, Store, Upstream, World, case,
 };
 
 use super::{policy, route, without_receipts};
-use crate::common::{OPEN, retry_until_finished, utc};
+use crate::common::{OPEN, utc};
 use crate::unknown::make_unknown;
 
 async fn until_distrusted(gateway: &Gateway, expected: u64) {

@@ -15,7 +15,8 @@ fn every_file_begins_with_what_it_is_for() {
 #[test]
 fn tests_that_name_their_store_say_why() {
     const REASON: &str = "//! Some tests name their store, because ";
-    let mut files = files_of_type("tests/gateway", "rs");
+    let mut files =
+        ["tests/gateway", "gateway/oncegate/tests"].map(|top| files_of_type(top, "rs")).concat();
     files.retain(|file| {
         let text = read_file(file);
         let names_one = ["(StoreKind::", "redis()"].iter().any(|call| text.contains(call));

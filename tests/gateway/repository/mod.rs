@@ -2,6 +2,7 @@
 //!
 //! Some tests name their store, because the pages do.
 
+mod builds;
 mod conventions;
 mod documentation;
 mod examples;

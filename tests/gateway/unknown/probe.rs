@@ -7,12 +7,12 @@ use oncegate_test_support::operator::audit_lines;
 use oncegate_test_support::policy::{OPERATION, PAYMENTS};
 use oncegate_test_support::upstream::{End, Execution};
 use oncegate_test_support::wait::until;
-use oncegate_test_support::world::{KEY, payment};
+use oncegate_test_support::world::{KEY, payment, retry_until_finished};
 use oncegate_test_support::{
     Answer, Gate, Gateway, Policy, Reply, Route, Store, StoreKind, Upstream, World, case,
 };
 
-use crate::common::{retry_until_finished, utc};
+use crate::common::utc;
 
 /// The upstream's response to a probe for a key that it has executed.
 pub(super) const SUCCEEDED: &str = "{\"id\":7,\"status\":\"succeeded\"}";

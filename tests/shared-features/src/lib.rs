@@ -1,5 +1,9 @@
-//! Has no code: its manifest shortens the first build.
+//! Has no code: its manifest shortens builds.
 //!
-//! Wasmtime's macros use `wit-component`, and so does the gateway. Cargo compiles it and everything below
-//! it twice, unless both have the same features throughout. With `--workspace`, this package adds the
-//! missing ones for the macros. Release builds select their packages, and do not get these features.
+//! Cargo compiles a dependency, and everything above it, once for each set of features. This package adds
+//! the missing features, so that these builds share their dependencies:
+//!
+//! - `cargo run`, `cargo test`, and builds with `--workspace`. The test `repository::builds` checks that.
+//! - Wasmtime's macros and the gateway, which both use `wit-component`.
+//!
+//! Release builds select their packages, and do not get these features.

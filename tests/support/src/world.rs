@@ -8,6 +8,7 @@ use crate::http1::Request;
 use crate::policy::{PAYMENTS, Policy};
 use crate::store::{Store, StoreKind};
 use crate::upstream::Upstream;
+use crate::wait::until;
 
 /// A key as the draft writes it.
 pub const KEY: &str = "\"8e03978e-40d5-43dd-bc93-6894a57f9324\"";
@@ -65,4 +66,18 @@ pub fn payment(key: impl AsRef<[u8]>) -> Request {
 /// A payment under this key, with another body.
 pub fn payment_of(key: impl AsRef<[u8]>, body: &str) -> Request {
     Request::post(PAYMENTS).key(key).json(body)
+}
+
+/// The payments route, scoped by the header `Authorization`.
+pub fn by_authorization(upstream: &Upstream) -> Policy {
+    Policy::payments_with(upstream, "scope", "{ header = \"Authorization\" }")
+}
+
+/// Retries a payment while the outcome is `in-progress`.
+pub async fn retry_until_finished(gateway: &Gateway, key: &str) -> Answer {
+    until("the key to be free or finished", async || {
+        let answer = gateway.send(payment(key)).await;
+        (answer.outcome() != Some("in-progress")).then_some(answer)
+    })
+    .await
 }

@@ -179,7 +179,7 @@ table! {
         },
         /// What a second request with the same key gets while the first one is running: an
         /// immediate response, or the response to the first request if that arrives in time. The
-        /// second request waits without polling, even if the first one runs in another gateway. If
+        /// second request also waits if the first one runs in another gateway. If
         /// that gateway died, this is noticed when its lease expires. At most 100 requests wait for
         /// one key, and 10,000 in one gateway; further requests get an immediate response. gRPC
         /// calls wait for 30 seconds by default in every edition. If the first response is a

@@ -6,10 +6,11 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Every file below a folder, except a crate's own `src` and `Cargo.toml`.
+/// Every file below a folder, except sources and the plugins of earlier releases.
 fn files(folder: &Path) -> BTreeSet<PathBuf> {
     let entries = fs::read_dir(folder).expect("a folder").flatten().map(|entry| entry.path());
-    let entries = entries.filter(|path| !path.ends_with("src") && !path.ends_with("Cargo.toml"));
+    let others = ["src", "Cargo.toml", "crates", "frozen"];
+    let entries = entries.filter(|path| !others.iter().any(|name| path.ends_with(name)));
     entries.flat_map(|path| if path.is_dir() { files(&path) } else { [path].into() }).collect()
 }
 

@@ -1,12 +1,10 @@
 //! A store that is shared, unavailable or misconfigured.
-//!
-//! Some tests name their store, because a URL names it.
 
 use oncegate_test_support::gateway::Launch;
 use oncegate_test_support::redis_wire::RedisWire;
 use oncegate_test_support::wait::until;
 use oncegate_test_support::world::{KEY, payment};
-use oncegate_test_support::{Gateway, Policy, Store, StoreKind, Upstream, World, case};
+use oncegate_test_support::{Gateway, Policy, Store, Upstream, World, case};
 
 case!(on redis because "`stores::postgres` has this case, and the embedded store cannot be down",
     /// The upstream is not called, and the response has `Retry-After`.
@@ -125,9 +123,3 @@ case!(on all,
         assert!(first.is_fresh(201).header("Idempotency-Expires").is_some(), "{first:?}");
     }
 );
-
-#[test]
-fn a_store_is_named_by_its_url() {
-    assert!(Store::start(StoreKind::Embedded).url().starts_with("embedded:"));
-    assert!(Store::start(StoreKind::Redis).url().starts_with("redis://"));
-}

@@ -33,7 +33,7 @@ async fn overload(world: &World) -> Vec<Answer> {
 /// More processor time than any plugin call may take.
 const PROCESSOR_TIME_MAX: Duration = Duration::from_secs(5);
 
-case!(on all,
+case!(on all with guests,
     /// Its processor time and memory are limited.
     async fn a_hostile_plugin_fails_only_its_own_request(store) {
         let directory = tempfile::tempdir().expect("a temporary directory can be made");
@@ -65,7 +65,7 @@ case!(on all,
     }
 );
 
-case!(on all,
+case!(on all with guests,
     /// A request that finds no free instance gets 503 and may be retried. That is no failure of the
     /// plugin.
     async fn too_many_plugin_calls_at_once_are_an_overload(store) {
@@ -104,7 +104,7 @@ case!(on all,
     }
 );
 
-case!(on all,
+case!(on all with guests,
     async fn on_plugin_error_can_try_the_next_plugin_or_forward(store) {
         let directory = tempfile::tempdir().expect("a temporary directory can be made");
         let file = guests::write(directory.path(), "hostile.wasm", guests::hostile());

@@ -5,13 +5,12 @@ use std::time::{Duration, Instant};
 use oncegate_test_support::gateway::Launch;
 use oncegate_test_support::policy::{OPERATION, PAYMENTS};
 use oncegate_test_support::wait::until;
-use oncegate_test_support::world::{KEY, payment};
+use oncegate_test_support::world::{KEY, payment, retry_until_finished};
 use oncegate_test_support::{
     Answer, Gate, Gateway, Policy, Reply, Route, Store, Upstream, World, case,
 };
 
 use crate::cases::kill_in_flight;
-use crate::common::retry_until_finished;
 
 case!(on all,
     /// The call takes three leases. The gateway renews the lease meanwhile.

@@ -2,10 +2,8 @@
 
 use oncegate_test_support::policy::{OPERATION, PAYMENTS};
 use oncegate_test_support::upstream::End;
-use oncegate_test_support::world::{BODY, KEY, payment_of};
+use oncegate_test_support::world::{BODY, KEY, by_authorization, payment_of};
 use oncegate_test_support::{Gate, Policy, Reply, Request, Route, Upstream, World, case};
-
-use crate::common::by_authorization;
 
 const BY_AUTHORIZATION: &str = "{ header = \"Authorization\" }";
 
