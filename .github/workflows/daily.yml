@@ -51,9 +51,9 @@ jobs:
             options: --privileged
           - target: chaos
             arguments: SECONDS=600
-          # The default of 100,000 inputs can take longer than the job's time limit.
+          # On two slow cores, the build takes up to 50 minutes, and each 10,000 inputs up to 35 more.
           - target: fuzz
-            arguments: N=30000
+            arguments: N=10000
           - target: soak
             arguments: SECONDS=900
     container:
