@@ -24,7 +24,7 @@ pub(super) struct Oracle {
     plain: Vec<Plain>,
     /// How often the clock has advanced so far that records may have expired.
     period: usize,
-    /// Whether a request has passed without a guard that an earlier policy had.
+    /// Whether a change has removed a guard, as a request or `check` has shown.
     pub(super) has_removed_guard: bool,
 }
 

@@ -22,6 +22,8 @@ const ASKS_FOR_FILE: &str = "--against PATH";
 const HAS_SERVED: &str = "either has its settings from before a change";
 /// The warning with which any policy starts on a store whose records have all expired.
 const EMPTY_STORE: &str = "started because the store has no records";
+/// The warning about a removed guard. The traffic can miss such a guard, because it does not use every method.
+const REMOVES_GUARD: &str = "is no longer guarded";
 
 pub(super) struct Verdict {
     tool: String,
@@ -53,6 +55,7 @@ impl Sequence {
         let is_refused = 2 * checks.iter().filter(|it| it.is_refusal).count() > checks.len();
         let has_warning = checks.iter().any(|it| it.text.contains("warning: "));
         let advises_overlap = checks.iter().any(|it| it.text.contains("oncegate overlap"));
+        let removes_guard = checks.iter().all(|it| it.text.contains(REMOVES_GUARD));
         verdicts.extend(checks);
         let now = self.site.clock.now();
         let (ends, mut advised) = (overlap_ends(draft, now)?, None);
@@ -86,6 +89,7 @@ impl Sequence {
             self.report.count("warnings after which `overlap` edited the policy");
             draft.update(&advised)?;
         }
+        self.oracle.has_removed_guard |= removes_guard;
         Ok(is_refused)
     }
 
