@@ -5,7 +5,7 @@ use std::fs;
 use oncegate_test_support::gateway::Launch;
 use oncegate_test_support::policy::PAYMENTS;
 use oncegate_test_support::world::{KEY, payment};
-use oncegate_test_support::{Gateway, Policy, Request, Route, Store, Upstream};
+use oncegate_test_support::{Gateway, Policy, Request, Route, Store, Upstream, guests};
 
 use crate::common::{oncegate, text};
 
@@ -64,6 +64,33 @@ async fn every_tool_gives_the_same_verdict() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn check_and_overlap_both_warn_that_a_moved_route_leaves_its_path_unguarded() {
+    let (upstream, store) = (Upstream::start().await, Store::redis());
+    let at = |path: &str| {
+        let rest = Route::open("rest", &["POST"], "/{*rest}");
+        Policy::with(&upstream).route(Route::guarded("pay", path)).route(rest)
+    };
+    let gateway = Gateway::start(&store, at(PAYMENTS)).await;
+    gateway.send(payment(KEY)).await.is_fresh(201);
+
+    let directory = tempfile::tempdir().expect("a directory");
+    let [old, new] = [("old.toml", PAYMENTS), ("new.toml", "/v2/payments")].map(|(name, path)| {
+        let file = directory.path().join(name);
+        fs::write(&file, Launch::new(&store, at(path)).document()).expect("written");
+        file.display().to_string()
+    });
+    let url = format!("http://{}", gateway.admin_address());
+    for against in [old.as_str(), &url, "store"] {
+        for command in ["check", "overlap"] {
+            let output = oncegate(&[command, "--config", &new, "--against", against]);
+            let warnings =
+                text(&output.stdout).matches("/v1/payments` is no longer guarded").count();
+            assert_eq!((output.status.code(), warnings), (Some(0), 1), "{command}: {output:?}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_startup_is_refused_if_an_unchanged_route_takes_over_the_requests_of_another() {
     let (upstream, store) = (Upstream::start().await, Store::redis());
     let merged = || Policy::with(&upstream).route(catch_all());
@@ -84,4 +111,23 @@ async fn a_return_is_refused_if_records_are_older_than_the_rule_that_returns() {
     gateway.reload(policy(with_overlap(named("a"), "b", 2099))).await;
     gateway.reload_as_advised(policy(named("b"))).await;
     gateway.send(payment(KEY)).await.is_replay_of(first.is_fresh(201));
+}
+
+/// A plugin from a file can read path parameters, so they are part of its rule.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reload_may_undo_a_change_of_path_parameters() {
+    let (upstream, store) = (Upstream::start().await, Store::redis());
+    let directory = tempfile::tempdir().expect("a directory");
+    let plugin = guests::write(directory.path(), "own.wasm", guests::header_key());
+    let at = |path: &str| {
+        let route = Route::guarded("pay", path).set("key", r#"["own"]"#);
+        Policy::with(&upstream).plugin("own", &plugin.display().to_string(), "{}").route(route)
+    };
+    let gateway = Gateway::start(&store, at(PAYMENTS)).await;
+    let before = gateway.send(payment("before")).await;
+    gateway.reload_as_advised(at("/v1/{kind}")).await;
+    let during = gateway.send(payment("during")).await;
+    gateway.reload(at(PAYMENTS)).await;
+    gateway.send(payment("before")).await.is_replay_of(before.is_fresh(201));
+    gateway.send(payment("during")).await.is_replay_of(during.is_fresh(201));
 }

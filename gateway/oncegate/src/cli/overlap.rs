@@ -71,6 +71,9 @@ pub(super) async fn run(Overlap { config, against }: Overlap) -> Result<(), Fail
     if draft.edited().next().is_none() {
         writeln!(out, "The policy has the overlaps that it needs, and is unchanged.")?;
     }
+    for note in &carried.unguarded {
+        writeln!(out, "warning: {note}")?;
+    }
     Ok(())
 }
 

@@ -27,7 +27,7 @@ use super::excess::may_merge;
 use super::judge::{NeedOutcome, Role, RouteVerdict, judge};
 use super::key_history::KeyHistory;
 use super::past::Past;
-use super::review::without_successor;
+use super::review::{Review, without_successor};
 use crate::rules::epoch::format_time;
 use crate::rules::generation::Generation;
 
@@ -75,6 +75,8 @@ pub struct Carried {
     pub routes: Vec<CarriedRoute>,
     /// The guarded operations that no route continues.
     pub removed: Vec<String>,
+    /// A warning for each guard that the change removes. No overlap protects those requests.
+    pub unguarded: Vec<String>,
     /// The files that were copied from the old policy's directory: the source, by the path of its copy.
     pub copies: BTreeMap<PathBuf, PathBuf>,
 }
@@ -126,7 +128,9 @@ pub fn carry_over(
         let digests = digests.0.into_iter().chain(more_digests.0).collect();
         verify(&past, &Generation::outline(policy, digests), now)
     })?;
-    Ok(Carried { routes, removed: without_successor(&past, &verdicts), copies })
+    let guards = Review { notes: past.removed_guards(&after, now).notes, ..Review::default() };
+    let unguarded = guards.deduplicated().notes;
+    Ok(Carried { routes, removed: without_successor(&past, &verdicts), unguarded, copies })
 }
 
 /// Judges the edited policy, so that one that would be refused is not saved.

@@ -296,6 +296,7 @@ impl<'a> Case<'a, '_> {
         let (is_own, is_stored) = (matches!(role, Role::Own { .. }), from.policy.usage.is_some());
         let had_new_rule_too = |it: PastRoute<'_>| {
             self.end_of_records(it) <= self.now
+                || own.extends(&it.route.own.epoch)
                 || it
                     .route
                     .overlaps_for(self.request)
