@@ -73,7 +73,7 @@ fn acceptor(certificates: &Certificates) -> TlsAcceptor {
     let files = certificates.files();
     let chain = CertificateDer::from_pem_file(&files.cert).expect("a certificate");
     let key = PrivateKeyDer::from_pem_file(&files.key).expect("a key");
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = oncegate_test_support::tls::provider();
     let config = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .expect("versions")

@@ -22,7 +22,7 @@ build() { # version, commit
 
   # Today's profile and a copy of today's compiled dependencies: cargo compiles only those that differ.
   # The workspace's own crates are not copied, because cargo could take them for the release's.
-  sed -n '/^\[profile\.dev\.package\]/,/^$/p' Cargo.toml | grep -v oncegate >"$work/profile.toml"
+  sed -n '/^\[profile\.dev[].]/,/^$/p' Cargo.toml | grep -v oncegate >"$work/profile.toml"
   if [ -d "$target/debug/deps" ]; then
     (cd "$target/debug" && find .fingerprint/* build/* deps/*.{d,rlib,rmeta,so} -maxdepth 0 ! -name '*oncegate*' -print0 |
       xargs -0 cp -a --update --parents --reflink=auto -t "$work/target/debug")

@@ -18,6 +18,12 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 pub use tokio_rustls::client::TlsStream;
 
+/// The crypto provider of the clients and servers in tests.
+#[allow(deprecated, reason = "tests need no post-quantum key exchange")]
+pub fn provider() -> Arc<rustls::crypto::CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}
+
 /// Signs the certificates of gateways and clients.
 pub struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
@@ -143,7 +149,7 @@ impl Client {
     pub async fn connect(self, peer: SocketAddr) -> std::io::Result<TlsStream<TcpStream>> {
         let mut roots = RootCertStore::empty();
         roots.add(self.root).expect("a root");
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = provider();
         let builder = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&self.versions)
             .expect("known versions")

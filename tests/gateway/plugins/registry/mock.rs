@@ -156,7 +156,7 @@ async fn terminate_tls(certificates: &Certificates, server: SocketAddr) -> Socke
     let files = certificates.files();
     let chain = vec![CertificateDer::from_pem_file(files.cert).expect("a certificate")];
     let key = PrivateKeyDer::from_pem_file(files.key).expect("a key");
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = oncegate_test_support::tls::provider();
     let config = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain, key));
