@@ -26,7 +26,7 @@ check: setup-check ## the gateway's unit tests and main cases; last line: tests:
 	@$(COMPILER_MEMORY) tests/check.sh --no-run
 	@tests/check.sh
 
-quick: build-tests ## the quick unit tests and main cases: run this after each change
+quick: build-tests ## the quick unit tests of all crates, and the quick main cases
 	@tests/run.sh --profile quick $(TESTS)
 
 test: build-guests ## the whole test suite, or a part: make test TESTS="--test reload" or TESTS=retention

@@ -42,8 +42,8 @@ pub(super) struct Erase {
     /// Erase only the response of the execution to which this record belongs.
     #[arg(long, value_name = "IDENTITY")]
     record: Option<String>,
-    /// Erase all stored responses whose caller was not recorded, for all callers. Releases up to
-    /// 0.2.0 store such responses.
+    /// Erase all stored responses whose caller was not recorded, for all callers. Only early
+    /// releases store such responses.
     #[arg(long)]
     unlabelled: bool,
     /// Only records of this operation.

@@ -1,6 +1,6 @@
 //! The main cases, by group. `case!` makes one test for each store.
 //!
-//! `make quick` runs them on Redis after each change, so none may take more than 3 s. Longer
+//! `make quick` runs them on Redis, so none may take more than 3 s. Longer
 //! ones go to `slow`.
 
 mod chain;
