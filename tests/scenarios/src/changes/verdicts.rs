@@ -55,7 +55,6 @@ impl Sequence {
         let is_refused = 2 * checks.iter().filter(|it| it.is_refusal).count() > checks.len();
         let has_warning = checks.iter().any(|it| it.text.contains("warning: "));
         let advises_overlap = checks.iter().any(|it| it.text.contains("oncegate overlap"));
-        let removes_guard = checks.iter().all(|it| it.text.contains(REMOVES_GUARD));
         verdicts.extend(checks);
         let now = self.site.clock.now();
         let (ends, mut advised) = (overlap_ends(draft, now)?, None);
@@ -89,7 +88,6 @@ impl Sequence {
             self.report.count("warnings after which `overlap` edited the policy");
             draft.update(&advised)?;
         }
-        self.oracle.has_removed_guard |= removes_guard;
         Ok(is_refused)
     }
 
@@ -163,6 +161,7 @@ impl Sequence {
             refusal.clone(),
         ));
         self.compare(&verdicts);
+        self.oracle.has_removed_guard |= verdicts.iter().any(|it| it.text.contains(REMOVES_GUARD));
         refusal.map_or(Ok(()), |text| Err(anyhow!("the policy was refused: {text}")))
     }
 
