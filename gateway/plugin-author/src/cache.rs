@@ -195,9 +195,9 @@ mod tests {
         let root = tempfile::tempdir().expect("a directory");
         cache(root.path());
         let mut state = root.path().join("state");
+        let other = nix::unistd::geteuid().as_raw() + 1;
         // Only root can give a file away. For other users, the root directory is someone else's.
-        if std::os::unix::fs::chown(state.join("plugin-cache.secret"), Some(65_534), None).is_err()
-        {
+        if std::os::unix::fs::chown(state.join("plugin-cache.secret"), Some(other), None).is_err() {
             state = PathBuf::from("/");
         }
         let refused = UserCache::at(root.path().join("cache"), &state).err().expect("an error");
