@@ -40,7 +40,7 @@ lint: setup-lint ## check formatting, dependencies and workflows, and run clippy
 	ruff check --no-cache --quiet plugins/templates/python plugins/conformance/sdk deploy/receipts tests/interop/common tests/interop/receipts tests/interop/recipes $(DOCS_PYTHON) $(PACKAGES_PYTHON)
 	mypy --strict --no-error-summary --cache-dir target/tools/mypy-cache $(DOCS_PYTHON)
 	mypy --strict --no-error-summary --cache-dir target/tools/mypy-cache --python-executable target/package-trials/bin/python $(PACKAGES_PYTHON)
-	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
+	$(COMPILER_MEMORY) $(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 
 format: setup-plugins ## format the Rust source
 	$(CARGO) fmt --all
