@@ -95,7 +95,7 @@ cases: build-tests
 cases-aarch64: setup-aarch64 build-tests
 	@tests/aarch64.sh "$(AARCH64_PROGRAM)"
 
-# Tries every fault of docs/internals/faults.md, and regenerates that page; last line: `faults tried: N, …`.
+# Tries every fault of tests/scenarios/faults.md, and regenerates that page; last line: `faults tried: N, …`.
 faults: build-tests
 	@$(BUILT)/harness faults
 

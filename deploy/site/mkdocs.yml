@@ -40,8 +40,12 @@ plugins:
         guarantees.md#when-an-outcome-is-unknown: operations/unknown-outcomes.md
         guide/a2a.md: guide/mcp.md#a2a-agents
         guide/clients.md#what-the-answer-tells-you: guide/clients.md#what-the-response-tells-you
+        guide/coming-from.md#proxies-in-front-of-the-gateway: operations/edge.md#behind-a-proxy
         guide/conformance.md#add-a-case: internals/extending.md#add-a-conformance-case
+        guide/conformance.md#cases: repository/gateway/conformance/README.md#cases
+        guide/conformance.md#cases-for-receipts: repository/gateway/conformance/README.md#cases-for-receipts
         guide/conformance.md#limits: guide/conformance.md#caveats
+        guide/conformance.md#other-servers: repository/gateway/conformance/README.md#other-servers
         guide/conformance.md#receipts: guide/test-receipts.md
         guide/deploying-plugins.md: guide/plugins.md#5-take-it-to-production
         guide/deploying-plugins.md#replace-a-plugin-with-a-new-version: guide/plugins.md#6-replace-it-by-a-new-version
@@ -150,6 +154,7 @@ plugins:
         internals/detectors.md#unused-keys: internals/heuristics.md#unused-keys
         internals/detectors.md#when-a-run-is-reported: internals/heuristics.md#when-a-run-is-reported
         internals/detectors.md#which-writes-count: internals/heuristics.md#which-writes-count
+        internals/faults.md: repository/tests/scenarios/faults.md
         internals/heuristics.md#authenticators-that-find-no-user: operations/problems.md#authenticators
         internals/heuristics.md#choosing-the-unexplained-rows-to-show: internals/heuristics.md#heuristics-of-keys-reconcile
         internals/heuristics.md#the-steps: internals/heuristics.md#heuristics-of-keys-reconcile
@@ -175,6 +180,7 @@ plugins:
         internals/reconcile-heuristics.md#searching-the-files-text-for-a-key: internals/heuristics.md#searching-the-files-text-for-a-key
         internals/reconcile-heuristics.md#the-steps: internals/heuristics.md#heuristics-of-keys-reconcile
         internals/tests.md#bodies: repository/tests/scenarios/README.md#bodies
+        internals/tests.md#damaged-set-ups: repository/tests/scenarios/README.md#damaged-set-ups
         internals/tests.md#events: repository/tests/interop/README.md#events
         internals/tests.md#failovers-of-postgresql: repository/tests/scenarios/README.md#failovers-of-postgresql
         internals/tests.md#files-in-testsinteropupgrades: repository/tests/interop/upgrades/README.md#files-in-testsinteropupgrades
@@ -190,6 +196,7 @@ plugins:
         internals/tests.md#the-chart: repository/tests/deploy/README.md#the-chart
         internals/tests.md#the-drill: repository/tests/scenarios/README.md#the-drill
         internals/tests.md#the-model-of-the-protocol: repository/tests/model/README.md#the-model-of-the-protocol
+        internals/tests.md#the-pages: repository/tests/docs/README.md
         internals/tests.md#the-random-run: repository/tests/scenarios/README.md#the-random-run
         internals/tests.md#the-rig-for-faults: repository/tests/scenarios/README.md#the-rig-for-faults
         internals/tests.md#upgrade-tests: repository/tests/interop/upgrades/README.md#upgrade-tests
@@ -222,6 +229,7 @@ plugins:
         operations/deployment.md#overload: operations/resources.md#overload
         operations/deployment.md#post-quantum-key-exchange: operations/edge.md#post-quantum-key-exchange
         operations/deployment.md#processors-and-memory: operations/resources.md#cpus-and-memory
+        operations/deployment.md#refused-connections: reference/metrics.md#refused-connections
         operations/deployment.md#replace-a-sealing-key: operations/security.md#replace-a-sealing-key
         operations/deployment.md#replacing-a-running-gateway: operations/upgrading.md#replacing-a-running-gateway
         operations/deployment.md#restore-a-damaged-store: operations/backup.md#a-damaged-store
@@ -353,6 +361,7 @@ plugins:
         reference/keys.md#fingerprints-and-changes-of-keys: reference/keys.md#fingerprints-and-lifetimes
         reference/keys.md#overlap: operations/changing.md#overlap
         reference/keys.md#replacing-the-secret: operations/changing.md#replacing-the-secret
+        reference/keys.md#retention: how-it-works.md#retention
         reference/last-store.md: operations/deployment.md#starting-on-the-wrong-store
         reference/memory.md: operations/resources.md#when-the-budget-is-used-up
         reference/memory.md#memory-for-parsing-a-body: operations/resources.md#memory-for-parsing-a-body

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs the commands of README, tutorial and task pages, compares what they print, and checks the links of all pages.
 
-It tests the program ONCEGATE_BIN, or that in target/debug. docs/internals/tests.md#the-pages says how to write a page
+It tests the program ONCEGATE_BIN, or that in target/debug. tests/docs/README.md says how to write a page
 for it. Arguments select pages. The last line is `pages: N commands, N as shown, 0 broken links`.
 """
 

@@ -1,7 +1,7 @@
 //! Black-box tests: they run the real gateway and talk to it over sockets.
 //!
 //! The modules are subjects. The main cases are in `gateway/oncegate/tests`. A test whose name
-//! begins with `fault_` and an id is a row of the fault matrix, `docs/internals/faults.md`.
+//! begins with `fault_` and an id is a row of the fault matrix, `tests/scenarios/faults.md`.
 
 mod clicks;
 mod common;

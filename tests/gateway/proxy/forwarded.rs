@@ -9,15 +9,12 @@ use oncegate_test_support::{Connection, StoreKind, Upstream, World};
 
 use super::all_methods_open;
 
-/// The manual's configuration for nginx in front of the gateway, with this address.
+/// A `location` for the gateway at this address, with the manual's `X-Forwarded-*` headers.
 fn nginx_config_from_manual(gateway: SocketAddr) -> String {
-    const MANUAL: &str = include_str!("../../../docs/guide/coming-from.md");
-    let (_, section) = MANUAL.split_once("\n## Proxies in front").expect("a section");
-    let (_, lines) = section.split_once("```nginx\n").expect("lines for nginx");
-    let (lines, _) = lines.split_once("```").expect("their end");
-    let lines = lines.replace("127.0.0.1:8080", &gateway.to_string());
-    assert!(lines.contains(&gateway.to_string()), "{lines}");
-    lines
+    const MANUAL: &str = include_str!("../../../docs/operations/edge.md");
+    let headers: String =
+        MANUAL.lines().filter(|line| line.contains("proxy_set_header X-Forwarded-")).collect();
+    format!("location / {{ proxy_pass http://{gateway}; proxy_http_version 1.1; {headers} }}")
 }
 
 /// nginx terminates TLS in front of the gateway. Ignored headers are logged and counted.

@@ -105,7 +105,7 @@ impl Misconfigure {
         }
         ensure!(
             tally.tried + tally.sound_days > 0,
-            "no set-up has this recipe, case and way: see docs/internals/tests.md"
+            "no set-up has this recipe, case and way: see tests/scenarios/README.md"
         );
         let is_part =
             self.is_quick || self.recipe.is_some() || self.case.is_some() || self.way.is_some();

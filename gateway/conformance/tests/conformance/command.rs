@@ -201,7 +201,7 @@ fn table_of_cases() -> String {
 
 #[test]
 fn the_reference_has_every_case_with_its_source() {
-    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guide/conformance.md");
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/README.md");
     let readme = fs::read_to_string(file).expect("a README");
     let (before, rest) = readme.split_once("\n## Cases\n").expect("a heading");
     let (_, after) = rest.split_once("\n## Other servers\n").expect("a heading");

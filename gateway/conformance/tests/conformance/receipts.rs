@@ -38,15 +38,15 @@ fn fails(form: Form, case: &str, reason: &str) {
 }
 
 #[test]
-fn an_api_that_keeps_the_contract_passes_every_case_and_the_guide_names_them() {
+fn an_api_that_keeps_the_contract_passes_every_case_and_the_readme_lists_them() {
     let (code, printed) = run(&Api::start(Form::Right), DESCRIPTION, &PROBE);
     let verdict = "receipts: 16 passed, 0 failed, 0 not tried; a route can have `receipts = true` \
         once you have checked what this run could not test: throttling, receipts older than ";
     assert!(code == 0 && printed.contains(verdict), "{code}\n{printed}");
-    let guide = include_str!("../../../../docs/guide/conformance.md");
+    let readme = include_str!("../../README.md");
     for line in printed.lines().filter_map(|line| line.strip_prefix("  ✓ ")) {
         let (case, says) = line.split_once(' ').expect("a case and its sentence");
-        assert!(guide.contains(&format!("| `{case}` | {} |", says.trim())), "{line}");
+        assert!(readme.contains(&format!("| `{case}` | {} |", says.trim())), "{line}");
     }
 }
 

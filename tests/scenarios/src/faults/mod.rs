@@ -1,6 +1,6 @@
 //! The fault matrix: every fault that is tried, what must be true afterwards, and the test that tries it.
 //!
-//! The rows are in `matrix.txt`. `make faults` runs their tests and writes `docs/internals/faults.md`.
+//! The rows are in `matrix.txt`. `make faults` runs their tests and writes `tests/scenarios/faults.md`.
 //! A test may print what it observed, and these duplicates and stuck keys are summed:
 //!
 //! ```text

@@ -1,4 +1,4 @@
-//! Writes `docs/internals/faults.md`: the matrix, with the losses that the last run observed.
+//! Writes `tests/scenarios/faults.md`: the matrix, with the losses that the last run observed.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -18,7 +18,7 @@ counted apart.
 
 Not tried here:
 
-- Loss of a disk or machine: see [Redis](../operations/redis.md).
+- Loss of a disk or machine: see [Redis](../../docs/operations/redis.md).
 - Packet loss and partitions below TCP, which need privileges. A fault proxy and SIGSTOP replace them.
 - A clock jump in a running Redis.
 - Long histories: see `make simulation`, `make soak` and `make model`.
@@ -29,7 +29,7 @@ const OBSERVED: &str = " Observed: ";
 
 /// Where the page is.
 pub fn path() -> PathBuf {
-    oncegate_test_support::sources::repository().join("docs/internals/faults.md")
+    oncegate_test_support::sources::repository().join("tests/scenarios/faults.md")
 }
 
 /// The page, with these observed losses by id. Faults of a section with the same result share an item.

@@ -1,4 +1,4 @@
-//! The fault matrix, its tests and `docs/internals/faults.md` agree. No fault test is run here.
+//! The fault matrix, its tests and `tests/scenarios/faults.md` agree. No fault test is run here.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -37,7 +37,7 @@ fn every_test_named_after_a_fault_has_a_row() {
 
 #[test]
 fn the_table_shows_the_rows() {
-    let text = fs::read_to_string(table::path()).expect("docs/internals/faults.md");
+    let text = fs::read_to_string(table::path()).expect("tests/scenarios/faults.md");
     let expected = table::render(&table::losses(&text));
     assert!(text == expected, "run `make faults`, or `harness faults --table` without the tests");
     assert!(rows().count() >= 100, "{} rows", rows().count());
