@@ -3,6 +3,10 @@
 //! `SCAN` returns about a thousand names at a time. The script `unsettled.lua` filters hundreds of
 //! them in one call, and only the remaining records are read, in a pipeline. So a search for
 //! unknown outcomes takes a few round trips per thousand records.
+//!
+//! A part can end in the middle of a step. Its cursor then carries the step's unread identities. The
+//! next part cannot just repeat the step, because the range that a `SCAN` covers changes whenever keys
+//! are added or removed.
 
 use std::collections::HashSet;
 
@@ -16,48 +20,46 @@ use crate::listing::{Bounds, Listing};
 use crate::record::StoredRecord;
 use crate::{Error, ErrorKind, ScanFilter};
 
-/// The `COUNT` of one `SCAN`.
+/// The largest `COUNT` of one `SCAN`.
 const SCAN_STEP: usize = 1000;
 /// How many records one filter call checks. It blocks Redis, so it must take less than a
 /// millisecond.
 const FILTER_STEP: usize = 250;
 /// How many records are read at a time. Each may have a large answer.
 const READ_STEP: usize = 32;
+/// A step is made smaller if it could leave more unread identities than this. A cursor must fit in a URL.
+const UNREAD_MAX: usize = 16;
 
 /// The position of a listing.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct ListCursor {
     /// The index of the primary in a cluster.
     server: usize,
     /// From `SCAN`.
     cursor: u64,
-    /// The last record that was returned from the `SCAN` at this cursor.
-    after: Option<Identity>,
+    /// Records that `SCAN` has returned before this cursor, and that have not been read yet.
+    unread: Vec<Identity>,
 }
 
 impl ListCursor {
     /// The reverse of [`ListCursor::text`].
     fn parse(text: &str) -> Option<Self> {
+        let identity = |digits: &str| Some(Identity(unhex(digits)?.try_into().ok()?));
         let mut parts = text.split('-');
         let (server, cursor) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
-        let after = match parts.next()? {
-            "" => None,
-            digits => Some(Identity(unhex(digits)?.try_into().ok()?)),
-        };
-        parts.next().is_none().then_some(Self { server, cursor, after })
+        // Up to 0.6.0, this field has the last record of an unfinished step. Such a step is read again.
+        parts.next().filter(|last| last.is_empty() || identity(last).is_some())?;
+        Some(Self { server, cursor, unread: parts.map(identity).collect::<Option<_>>()? })
     }
 
     fn text(&self) -> String {
-        let after = self.after.map(|id| hex(&id.0)).unwrap_or_default();
-        format!("{}-{}-{after}", self.server, self.cursor)
+        let position = format!("{}-{}-", self.server, self.cursor);
+        self.unread.iter().fold(position, |text, id| text + "-" + &hex(&id.0))
     }
 
-    /// The position after a whole `SCAN` step that returned the cursor `next`.
-    fn advance(self, next: u64) -> Self {
-        match next {
-            0 => Self { server: self.server + 1, ..Self::default() },
-            cursor => Self { cursor, after: None, ..self },
-        }
+    /// The position after a `SCAN` step that returned these records and the cursor `next`.
+    fn advance(&self, next: u64, unread: Vec<Identity>) -> Self {
+        Self { server: self.server + usize::from(next == 0), cursor: next, unread }
     }
 }
 
@@ -77,56 +79,54 @@ impl RedisStore {
         // `SCAN` may return a name twice, and two nodes may return it during a migration.
         let mut known = HashSet::new();
         let connections = self.router.all_primaries()?;
-        while let Some(connection) = connections.get(position.server) {
-            if records.len() >= bounds.limit {
-                return Ok(Listing { records, next: Some(position.text()) });
+        let (mut count, mut has_advanced) = (SCAN_STEP, false);
+        loop {
+            let room = bounds.limit - records.len();
+            if room > 0 && !position.unread.is_empty() {
+                let step = position.unread.len().min(room).min(READ_STEP);
+                let ids: Vec<Identity> = position.unread.drain(..step).collect();
+                let found = self.read(&ids, filter).await?;
+                records.extend(found.into_iter().filter(|(id, _)| known.insert(*id)));
+                continue;
             }
-            let (next, names) = self.scan_names(connection, position.cursor).await?;
-            let names = match filter {
-                ScanFilter::All => names,
-                ScanFilter::InFlight | ScanFilter::Unknown => self.keep_unsettled(names).await?,
-            };
-            let ids = self.sorted_after(position.after, &names);
-            for ids in ids.chunks(bounds.limit.min(READ_STEP)) {
-                for (id, record) in self.read(ids, filter).await? {
-                    if known.insert(id) {
-                        records.push((id, record));
-                    }
-                    if records.len() >= bounds.limit {
-                        position.after = Some(id);
-                        return Ok(Listing { records, next: Some(position.text()) });
-                    }
-                }
+            let Some(connection) = connections.get(position.server) else { break };
+            if room == 0 || (has_advanced && bounds.is_late()) {
+                break;
             }
-            position = position.advance(next);
-            if bounds.is_late() && position.server < connections.len() {
-                return Ok(Listing { records, next: Some(position.text()) });
+            let (next, ids) = self.scan_step(connection, position.cursor, count, filter).await?;
+            if ids.len().saturating_sub(room) > UNREAD_MAX && count > 1 {
+                count = (count * room / ids.len()).max(1);
+            } else {
+                (position, has_advanced) = (position.advance(next, ids), true);
+                count = (count * 2).min(SCAN_STEP);
             }
         }
-        Ok(Listing { records, next: None })
+        let has_more = position.server < connections.len() || !position.unread.is_empty();
+        Ok(Listing { records, next: has_more.then(|| position.text()) })
     }
 
-    /// One `SCAN` step: the next cursor, and the names of records.
-    async fn scan_names(
+    /// One `SCAN` step: the next cursor, and the records that may match the filter.
+    async fn scan_step(
         &self,
         connection: &NodeConnection,
         cursor: u64,
-    ) -> Result<(u64, Vec<String>), Error> {
+        count: usize,
+        filter: ScanFilter,
+    ) -> Result<(u64, Vec<Identity>), Error> {
         let mut command = redis::cmd("SCAN");
         command.arg(cursor).arg("MATCH").arg(self.keyspace.pattern());
-        let reply = connection.send(command.arg("COUNT").arg(SCAN_STEP)).await?;
+        let reply = connection.send(command.arg("COUNT").arg(count)).await?;
         let (next, mut names): (u64, Vec<String>) =
             redis::from_redis_value(reply).map_err(|error| classify(error.into()).error)?;
         names.retain(|name| self.keyspace.has_length_of_record(name));
-        Ok((next, names))
-    }
-
-    /// The identities of these names that come after `after`, sorted.
-    fn sorted_after(&self, after: Option<Identity>, names: &[String]) -> Vec<Identity> {
+        let names = match filter {
+            ScanFilter::All => names,
+            ScanFilter::InFlight | ScanFilter::Unknown => self.keep_unsettled(names).await?,
+        };
         let ids = names.iter().filter_map(|name| self.keyspace.identity(name.as_bytes()));
-        let mut ids: Vec<_> = ids.filter(|id| Some(*id) > after).collect();
+        let mut ids: Vec<Identity> = ids.collect();
         ids.sort_unstable();
-        ids
+        Ok((next, ids))
     }
 
     /// Keeps the names of records that may be running or unknown.
@@ -186,12 +186,19 @@ mod tests {
 
     #[test]
     fn a_cursor_round_trips() {
-        let after = Some(Identity([0xab; 32]));
-        for position in [ListCursor::default(), ListCursor { server: 2, cursor: u64::MAX, after }] {
+        let unread = vec![Identity([0xab; 32]), Identity([1; 32])];
+        for position in [ListCursor::default(), ListCursor { server: 2, cursor: u64::MAX, unread }]
+        {
             assert_eq!(ListCursor::parse(&position.text()), Some(position));
         }
         for other in ["", "1", "1-2", "1-2-3", "1-2--", "a-0-", "-1-0-"] {
             assert_eq!(ListCursor::parse(other), None, "{other}");
         }
+    }
+
+    #[test]
+    fn the_cursor_of_an_earlier_release_repeats_its_step() {
+        let position = ListCursor::parse(&format!("1-2-{}", "ab".repeat(32)));
+        assert_eq!(position, Some(ListCursor { server: 1, cursor: 2, unread: Vec::new() }));
     }
 }

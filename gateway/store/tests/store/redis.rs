@@ -6,6 +6,7 @@ mod cluster;
 mod command_counts;
 mod cuts;
 mod idle;
+mod listing;
 mod messages;
 mod partition;
 mod pubsub;
