@@ -128,6 +128,7 @@ plugins:
         guide/streams.md#what-no-gateway-can-cure: guide/streams.md#caveats
         guide/webhooks.md#receive-webhooks: guide/webhooks.md#receive-webhooks-and-queue-messages
         internals/benchmarks.md#method: repository/tests/bench/README.md#method
+        internals/benchmarks.md#optimisations: internals/decisions.md#optimisations
         internals/decisions/0001-embedded-engine.md: internals/decisions.md#the-embedded-store-uses-fjall
         internals/decisions/0002-key-epochs.md#a-start-is-compared-too: internals/decisions/0002-key-epochs.md#the-policy-is-also-compared-at-startup
         internals/decisions/0002-key-epochs.md#requests-that-020-filed-wrongly: internals/decisions/0002-key-epochs.md#superseded-records
