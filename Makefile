@@ -302,7 +302,7 @@ build-run:
 build-events:
 	$(CARGO) build --locked --workspace --bin oncegate --bin oncegate-events --bin events
 
-# The gateway as it is released, and what measures it: about half an hour the first time. Without the
+# The gateway as it is released, and what measures it: about an hour the first time. Without the
 # tests, whose features would be in what is measured.
 build-release: setup-bench
 	$(CARGO) build --release --locked --package oncegate-bench
