@@ -26,6 +26,7 @@ const RECOVERED_AFTER: Duration = Duration::from_secs(60);
 /// Runs every job until SIGTERM or SIGINT, or until all have stopped.
 pub(crate) async fn run(settings: Settings) -> anyhow::Result<()> {
     let stop = CancellationToken::new();
+    stop_on_signal(stop.clone())?;
     let metrics = Metrics::new();
     let listener = TcpListener::bind(settings.admin).await;
     let listener = listener.with_context(|| {
@@ -52,7 +53,9 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<()> {
             consumer::run(Arc::clone(&consumer), stop, job)
         }));
     }
-    wait_for_jobs(jobs, stop).await?;
+    while let Some(ended) = jobs.join_next().await {
+        ended.context("a job failed")?;
+    }
     let reasons = metrics.stop_reasons();
     anyhow::ensure!(reasons.is_empty(), "{}", reasons.join("\n"));
     Ok(())
@@ -94,24 +97,18 @@ async fn supervise<Running>(
     }
 }
 
-async fn wait_for_jobs(mut jobs: JoinSet<()>, stop: CancellationToken) -> anyhow::Result<()> {
+/// Must be called before a job starts. Until then, a signal ends the process at once.
+fn stop_on_signal(stop: CancellationToken) -> anyhow::Result<()> {
     let mut terminated = signal(SignalKind::terminate())?;
     let mut interrupted = signal(SignalKind::interrupt())?;
-    loop {
+    tokio::spawn(async move {
         tokio::select! {
-            ended = jobs.join_next() => match ended {
-                None => return Ok(()),
-                Some(ended) => ended.context("a job failed")?,
-            },
-            _ = terminated.recv() => begin_shutdown(&stop),
-            _ = interrupted.recv() => begin_shutdown(&stop),
+            () = stop.cancelled() => return,
+            _ = terminated.recv() => {}
+            _ = interrupted.recv() => {}
         }
-    }
-}
-
-fn begin_shutdown(stop: &CancellationToken) {
-    if !stop.is_cancelled() {
         tracing::info!("stopping: no new work is started, and work in progress is finished");
         stop.cancel();
-    }
+    });
+    Ok(())
 }

@@ -25,6 +25,10 @@ pub(crate) fn validate(kafka: &Kafka) -> anyhow::Result<()> {
 }
 
 fn common(kafka: &Kafka) -> ClientConfig {
+    // By default, OpenSSL frees its global state when the process exits. A client whose thread is
+    // still logging in then crashes. This call turns that off, if it comes before any other use.
+    #[cfg(feature = "kafka-tls")]
+    openssl_sys::init();
     let mut config = ClientConfig::new();
     config.set("client.id", CLIENT_ID).set("partition.assignment.strategy", "cooperative-sticky");
     for (name, value) in &kafka.properties {

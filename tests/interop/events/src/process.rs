@@ -145,7 +145,8 @@ impl EventsProcess {
     /// Sends SIGTERM, and waits until it has ended without an error.
     pub async fn stop(mut self) {
         self.signal(Signal::SIGTERM);
-        assert_eq!(self.exited().await.code(), Some(0));
+        let status = self.exited().await;
+        assert!(status.success(), "after SIGTERM, oncegate-events ended with {status}");
     }
 
     /// Waits until it has ended by itself.

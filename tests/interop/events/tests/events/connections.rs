@@ -1,7 +1,7 @@
 //! Logins towards Kafka, idle connections, and what `check` asks the broker. The cases of a test share
 //! its broker.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -98,6 +98,20 @@ async fn each_kind_of_login_carries_events_and_a_wrong_one_is_named() {
     let distrusting = scram.replace("ca.pem", "client.pem") + &secured.consumer("orders", "");
     let checked = EventsProcess::run(&distrusting, &["check"]);
     assert!(checked.text.contains("certificate verify failed"), "{}", checked.text);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Kafka and PostgreSQL: make events-test"]
+async fn sigterm_while_clients_log_in_ends_the_process_without_an_error() {
+    let secured = Secured::start().await;
+    secured.world.broker.create("orders", 1);
+    let configuration = secured.scram() + &secured.consumer("orders", "");
+    // Nothing shows when a thread is inside OpenSSL, so the signal comes a little later each time.
+    for delay in (0..300).step_by(10).map(Duration::from_millis) {
+        let process = EventsProcess::start(&configuration).await;
+        tokio::time::sleep(delay).await;
+        process.stop().await;
+    }
 }
 
 /// The broker ends a session when its token expires.
