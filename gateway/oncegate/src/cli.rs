@@ -98,8 +98,8 @@ enum Command {
     /// Record requests at a running gateway, to test plugins with them.
     #[command(after_help = record::EXAMPLES)]
     Record(record::RecordArguments),
-    /// Write, test and publish a WebAssembly plugin: new, dev, check, run, compare, inspect, bench,
-    /// push.
+    /// Write, test and publish a WebAssembly plugin: new, build, dev, check, run, compare, inspect,
+    /// bench, push.
     #[command(after_help = oncegate_plugin_author::EXAMPLES)]
     Plugin(oncegate_plugin_author::PluginCommand),
 }
