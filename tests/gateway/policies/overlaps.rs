@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 use oncegate_test_support::advice::{follow, overlap};
 use oncegate_test_support::gateway::Launch;
 use oncegate_test_support::issuer::{AUDIENCE, Provider};
+use oncegate_test_support::operator::CommandOutput;
 use oncegate_test_support::policy::{OPERATION, PAYMENTS};
 use oncegate_test_support::wait::until;
 use oncegate_test_support::world::{KEY, payment};
@@ -231,6 +232,59 @@ fn the_command_removes_an_ended_overlap_with_its_plugin_and_a_second_run_changes
         .for_each(|file| fs::write(file, &ended).expect("written"));
     assert_eq!(overlap(&new, &old).code, Some(0));
     assert_eq!(read_file(&new), changed);
+}
+
+/// Runs `oncegate overlap` for a catch-all route that replaces `/pay` and this number of other routes. `/pay` has an
+/// overlap with each of these lists of fields.
+fn merge_routes(overlaps: &[String], others: usize) -> CommandOutput {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut lines = vec!["scope = 'shared'\nretention = '1h'\nretention_max = '1h'".to_owned()];
+    lines.push("keep_unknown = '1h'".to_owned());
+    lines.extend(overlaps.iter().map(|fields| format!("[[route.overlap]]\n{fields}")));
+    lines.extend((0..others).map(|number| {
+        format!(
+            "[[route]]\noperation = 'other-{number}'\nupstream = 'u'\nkey = ['key']\n\
+             scope = 'shared'\nmatch = {{ methods = ['POST'], path = '/other-{number}' }}"
+        )
+    }));
+    let old = policy_file(directory.path(), "old.toml", &lines.join("\n"));
+    let new = policy_file(directory.path(), "new.toml", "scope.header = 'X-Account'");
+    fs::write(&new, read_file(&new).replace("/pay", "/{*rest}")).expect("written");
+    overlap(new.as_ref(), &old)
+}
+
+#[test]
+fn too_many_overlaps_are_refused_with_the_time_at_which_enough_of_them_have_ended() {
+    let now = SystemTime::now();
+    let end = |days: u64| utc(now + Duration::from_hours(24 * days));
+    // They end later than the overlaps that the change would add.
+    let running = [21, 22, 23]
+        .map(|days| format!("until = '{}'\nscope.header = 'X-Caller-{days}'", end(days)));
+    let refused = merge_routes(&running, 6);
+    assert!(refused.err.contains(&format!("wait until {}", end(22))), "{refused:?}");
+    assert_ne!(merge_routes(&running[1..], 6).code, Some(0));
+    assert_eq!(merge_routes(&running[2..], 6).code, Some(0));
+}
+
+#[test]
+fn an_overlap_with_a_fingerprint_makes_room_only_when_its_last_record_has_expired() {
+    let (now, hour) = (SystemTime::now(), Duration::from_hours(1));
+    let merge = |end| {
+        merge_routes(&[format!("until = '{}'\nfingerprint.headers = ['X-Old']", utc(end))], 7)
+    };
+    let lifetime = 2 * hour;
+    for end in [now + hour, now - hour] {
+        let (refused, advice) = (merge(end), format!("wait until {}", utc(end + lifetime)));
+        assert!(refused.err.contains(&advice), "{advice}: {refused:?}");
+    }
+    assert_eq!(merge(now - lifetime).code, Some(0));
+}
+
+#[test]
+fn merging_nine_routes_is_refused_without_advice_to_wait() {
+    let refused = merge_routes(&[], 8);
+    assert!(refused.err.contains("more than 8 overlaps. Keep some of the routes"), "{refused:?}");
+    assert_eq!(merge_routes(&[], 7).code, Some(0));
 }
 
 #[test]

@@ -63,6 +63,14 @@ pub(super) enum Role {
     },
 }
 
+/// When a [`Need`] ends if the change is postponed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum NeedEnd {
+    At(SystemTime),
+    /// A route's own rule goes on making records.
+    Never,
+}
+
 /// What the new policy does about a [`Need`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum NeedOutcome {
@@ -185,6 +193,20 @@ impl RouteVerdict<'_> {
                 let last = last_record.max(now + lifetime) + running;
                 (last + ROLLOUT_TIME_MIN, last + ROLLOUT_TIME)
             }
+        }
+    }
+
+    pub(super) fn end_if_postponed(&self, need: &Need<'_>) -> NeedEnd {
+        let route = need.from.route;
+        let shares_records =
+            |other: &ServedRule| need.rule.epoch.differing_parts(&other.epoch).eq(["fingerprint"]);
+        match need.role {
+            Role::Own { .. } => NeedEnd::Never,
+            Role::Overlap { until } if route.rules().any(shares_records) => {
+                NeedEnd::At(until + route.record_lifetime(self.guard))
+            }
+            Role::Overlap { until } => NeedEnd::At(until),
+            Role::Fingerprint { last_record, .. } => NeedEnd::At(last_record),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Writes the tables of a route's `overlap`. Each has the settings in which an old rule differs from the route, and says
 //! which of the route's requests the rule had.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use serde_json::{Value, json};
 
 use super::redefine::{NAME_THE_FILE, Redefinitions};
 use crate::rules::change::excess::{has_own_records, may_merge};
-use crate::rules::change::judge::{Need, RouteVerdict};
+use crate::rules::change::judge::{Need, NeedEnd, RouteVerdict};
 use crate::rules::change::past::Past;
 use crate::rules::epoch::{FALLBACK, ONLY_FORMS, format_time};
 
@@ -30,12 +31,19 @@ pub(super) struct OverlapTable<'a> {
     pub(super) until: SystemTime,
     /// The earliest end that is enough.
     until_min: SystemTime,
+    need_end: NeedEnd,
     requests: BTreeSet<usize>,
 }
 
 impl OverlapTable<'_> {
     pub(super) fn new_fields(&self) -> Vec<&'static str> {
         NEW_FIELDS.into_iter().filter(|name| self.fields.get(name).is_some()).collect()
+    }
+
+    /// Each of these needs its own table in the file.
+    fn filters(&self, verdict: &RouteVerdict<'_>) -> Vec<RequestFilter> {
+        let (path, needs_path) = (&self.need.rule.requests.path, self.fields.get("path").is_some());
+        verdict.samples.describe(&self.requests, path.as_ref(), needs_path)
     }
 }
 
@@ -50,29 +58,36 @@ pub(super) fn all<'a>(
     for need in &verdict.needs {
         let fields = settings(verdict, need, redefinitions, &written.file)?;
         let (until_min, until) = verdict.ends_of(need, now);
-        join(
-            &mut rules,
-            OverlapTable { fields, need, until, until_min, requests: need.requests.clone() },
-        );
+        let (need_end, requests) = (verdict.end_if_postponed(need), need.requests.clone());
+        join(&mut rules, OverlapTable { fields, need, until, until_min, need_end, requests });
     }
     let mut tables = Vec::new();
-    for rule in rules {
-        let (path, needs_path) = (&rule.need.rule.requests.path, rule.fields.get("path").is_some());
-        for filter in verdict.samples.describe(&rule.requests, path.as_ref(), needs_path) {
+    for rule in &rules {
+        for filter in rule.filters(verdict) {
             let mut table = rule.clone();
             set_requests(&mut table.fields, &filter);
             set_end(&mut table, written, now);
             tables.push(table);
         }
         if tables.len() > OVERLAPS_MAX {
-            let first_end = tables.iter().map(|table| table.until).min().unwrap_or(now);
-            return Err(format!(
-                "would need more than {OVERLAPS_MAX} overlaps. You can go back to any of its earlier settings, or wait until {}",
-                format_time(first_end)
-            ));
+            let advice = advice_for_too_many(verdict, rules);
+            return Err(format!("would need more than {OVERLAPS_MAX} overlaps. {advice}"));
         }
     }
     Ok(tables)
+}
+
+/// Names the time from which the remaining rules fit into one route, if waiting helps at all.
+fn advice_for_too_many(verdict: &RouteVerdict<'_>, mut rules: Vec<OverlapTable<'_>>) -> String {
+    rules.sort_by_key(|rule| Reverse(rule.need_end));
+    let mut tables = rules.iter().flat_map(|rule| vec![rule.need_end; rule.filters(verdict).len()]);
+    match tables.nth(OVERLAPS_MAX) {
+        Some(NeedEnd::At(time)) => format!(
+            "You can go back to any of its earlier settings, or wait until {}",
+            format_time(time)
+        ),
+        _ => "Keep some of the routes that it replaces, and remove them when the overlaps for the others have ended".to_owned(),
+    }
 }
 
 /// For a route whose requests no known policy has guarded: those of its tables about which the history says nothing,
@@ -110,6 +125,7 @@ fn join<'a>(tables: &mut Vec<OverlapTable<'a>>, mut new: OverlapTable<'a>) {
     table.requests.append(&mut new.requests);
     (table.until, table.until_min) =
         (table.until.max(new.until), table.until_min.max(new.until_min));
+    table.need_end = table.need_end.max(new.need_end);
     tables.insert(position, table);
 }
 
