@@ -15,7 +15,7 @@ use super::oracle::{Family, Oracle};
 use super::policy::overlap_ends;
 use super::report::Report;
 use super::site::{Files, Site};
-use super::verdicts::{ADVICE, Verdict};
+use super::verdicts::{ADVICE, Verdict, advised_wait};
 use crate::misconfigure::recipes::Recipe;
 
 const CHANGES_PER_SEQUENCE: RangeInclusive<usize> = 2..=3;
@@ -120,7 +120,13 @@ impl Sequence {
         let mut ways = [Apply::Reload, Apply::Restart];
         ways.rotate_left(self.random.random_range(0..2));
         let (is_late, goes_back) = (self.random.random_ratio(1, 8), self.random.random_ratio(1, 5));
-        if self.review(&draft, ways[0], &mut verdicts).await? {
+        let mut is_refused = self.review(&draft, ways[0], &mut verdicts).await;
+        if let Some(time) = is_refused.as_ref().err().and_then(advised_wait) {
+            self.postpone_until(time).await?;
+            verdicts.clear();
+            is_refused = self.review(&draft, ways[0], &mut verdicts).await;
+        }
+        if is_refused? {
             ensure!(change != Change::Retention, "a change of retention was refused");
             // Restored overlaps are not new, and an operator may end a running overlap early.
             if is_late && change != Change::DeleteOverlaps {
@@ -167,6 +173,20 @@ impl Sequence {
             self.expect_refusal(&expired, Apply::Reload, verdicts).await?;
         }
         Ok(())
+    }
+
+    /// The gateways keep their policy, and get traffic meanwhile.
+    async fn postpone_until(&mut self, time: SystemTime) -> Result<()> {
+        self.report.count("changes that waited for the end of an overlap");
+        let ends = overlap_ends(self.served(), self.site.clock.now())?;
+        for end in ends.into_iter().filter(|end| *end < time + 2 * MARGIN) {
+            if self.site.clock.now() < end {
+                self.pass_overlaps(1).await?;
+            }
+        }
+        self.advance_to(self.site.clock.now().max(time + MARGIN));
+        // This tells the store that the policy has served until now.
+        self.expect_acceptance(0, self.members[0].policy, Apply::Restart, Vec::new()).await
     }
 
     async fn pause(&mut self) -> Result<()> {

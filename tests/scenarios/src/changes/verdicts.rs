@@ -1,6 +1,7 @@
 //! Asks every tool whether a policy may replace the one that the first gateway serves, and follows their advice.
 
 use std::fs;
+use std::time::SystemTime;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use oncegate_test_support::operator::CommandOutput;
@@ -18,6 +19,8 @@ pub(super) const ADVICE: &str = "run: oncegate ";
 const ASKS_FOR_BUILD: &str = "Save that build as ";
 /// How a command says that its source knows too little.
 const ASKS_FOR_FILE: &str = "--against PATH";
+/// How `overlap` introduces the time at which a route has room for more overlaps.
+const ASKS_TO_WAIT: &str = "or wait until ";
 /// The warning with which a policy that has served before starts, although a reload would refuse it.
 const HAS_SERVED: &str = "either has its settings from before a change";
 /// The warning with which any policy starts on a store whose records have all expired.
@@ -212,6 +215,12 @@ impl Sequence {
             ("store", "store".to_owned()),
         ])
     }
+}
+
+/// The time until which a failed review asks the operator to postpone the change.
+pub(super) fn advised_wait(error: &anyhow::Error) -> Option<SystemTime> {
+    let text = error.root_cause().to_string();
+    humantime::parse_rfc3339(text.split_once(ASKS_TO_WAIT)?.1.split('.').next()?).ok()
 }
 
 fn describe(verdicts: &[Verdict]) -> String {
