@@ -14,7 +14,7 @@ use oncegate_core::{
     TombstoneReason, UnknownReason,
 };
 use oncegate_http::upstream::LeaseEnd;
-use oncegate_store::Error;
+use oncegate_store::{Certainty, Error};
 use tokio::time::{Instant, timeout_at};
 
 use crate::base::owner::prefix_of;
@@ -89,6 +89,23 @@ pub(crate) enum WriteResult {
     Pending,
     /// Another owner holds the key: the operation ran twice, and the other record stays.
     Superseded,
+}
+
+/// Reports a lost record on drop. It covers a renewal that may have restored the record without learning so: the
+/// store's reply was lost, or the upstream's response cancelled the renewal. Later commands find the record in
+/// place, so they cannot report the loss.
+struct PendingLoss<'a> {
+    reservation: &'a Reservation,
+    claimed: &'a ClaimedRecord,
+    is_due: bool,
+}
+
+impl Drop for PendingLoss<'_> {
+    fn drop(&mut self) {
+        if self.is_due {
+            self.reservation.report_loss(self.claimed, Violation::Reasserted, "reassert");
+        }
+    }
 }
 
 /// After a slow reserve command, less than the whole lease is left.
@@ -200,7 +217,8 @@ impl Reservation {
 
     /// Restores a reservation that the store lost while its call is still running.
     async fn reassert(&self, claimed: &ClaimedRecord) -> bool {
-        if self.is_freed(claimed, None).await.unwrap_or(false) {
+        let removal = self.removal(claimed).await.unwrap_or(None);
+        if removal.is_some_and(|removal| removal.stands(self.has_run(None))) {
             self.lease_ends.set(Instant::now());
             return false;
         }
@@ -213,11 +231,16 @@ impl Reservation {
             refuse_for: claimed.refuse_for,
             not_after: claimed.call_ends.after(untimed_for),
         };
-        match self.gateway.store.reassert(&claimed.identity, event).await {
-            Ok(ReassertVerdict::Restored) => {
-                self.restored(claimed, Violation::Reasserted, "reassert").await;
-                return true;
-            }
+        let mut loss = PendingLoss { reservation: self, claimed, is_due: removal.is_none() };
+        let verdict = self.gateway.store.reassert(&claimed.identity, event).await;
+        if matches!(verdict, Ok(ReassertVerdict::Restored)) {
+            self.restored(claimed, Violation::Reasserted, "reassert").await;
+        }
+        loss.is_due &=
+            verdict.as_ref().is_err_and(|error| error.certainty() == Certainty::MaybeApplied);
+        drop(loss);
+        match verdict {
+            Ok(ReassertVerdict::Restored) => return true,
             Ok(ReassertVerdict::Renewed) => {
                 self.gateway.metrics.lease_renewed();
                 return true;
@@ -382,6 +405,10 @@ impl Reservation {
             );
             return;
         }
+        self.report_loss(claimed, violation, command);
+    }
+
+    fn report_loss(&self, claimed: &ClaimedRecord, violation: Violation, command: &'static str) {
         self.gateway.metrics.violation(violation);
         tracing::error!(
             identity = claimed.identity.short(),

@@ -267,6 +267,44 @@ async fn the_timeout_of_a_call_ends_on_time_and_renews_the_lease_until_then() {
     }
 }
 
+/// With `Delayed`, the call ends while the record is being restored.
+#[tokio::test(start_paused = true)]
+async fn a_renewal_reports_a_lost_record_even_if_it_is_cancelled_or_gets_no_reply() {
+    let mut not_reported_once = Vec::new();
+    for fault in [Fault::None, Fault::Refused, Fault::LostAfter, Fault::Delayed(LEASE)] {
+        let plan = FaultPlan::default();
+        let gateway = gateway(&plan).await;
+        let permit = reserved(&gateway).await.dispatch(LEASE, Instant::now() + LEASE);
+        let loss = Release { owner: OWNER, fence: None };
+        gateway.store.release(&IDENTITY, loss).await.expect("removed");
+        plan.then([Fault::None, fault]);
+        permit.renewing_timeout(Instant::now(), LEASE).await;
+        assert_eq!(permit.finish(completed()).await, WriteResult::Stored, "{fault:?}");
+        if !violations(&gateway, "reasserted") {
+            not_reported_once.push(fault);
+        }
+    }
+    assert_eq!(not_reported_once, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_interrupted_renewal_does_not_report_a_freed_key_as_lost() {
+    for fault in [Fault::LostAfter, Fault::Delayed(LEASE)] {
+        let plan = FaultPlan::default();
+        let gateway = gateway(&plan).await;
+        let mut permit = reserved(&gateway).await.dispatch(LEASE, Instant::now() + LEASE);
+        let record = gateway.store.peek(&IDENTITY).await.expect("a look").expect("a record");
+        let removal = Release { owner: OWNER, fence: None };
+        gateway.store.release(&IDENTITY, removal).await.expect("freed");
+        intervention::note_removal(&gateway.store, &IDENTITY, &record, record.reserved_at).await;
+        permit.begin_stream();
+        plan.then([Fault::None, fault]);
+        permit.renewing_timeout(Instant::now(), LEASE).await;
+        assert_eq!(permit.finish(completed()).await, WriteResult::Stored, "{fault:?}");
+        assert!(!violations(&gateway, "reasserted"), "{fault:?}");
+    }
+}
+
 /// Stores an ending whose reply is lost, and lets `act` change the record before the write is repeated.
 async fn with_lost_reply(ending: Ending, act: Evidence) -> Arc<Gateway> {
     let plan = FaultPlan::default();
