@@ -186,7 +186,8 @@ async fn a_full_store_that_was_deleted_does_not_reopen_empty() {
     let store = open(tmpfs.path(), 0).await;
     until_refused(&store, 0).await;
     assert_stopped(&store);
-    std::fs::remove_dir_all(tmpfs.path().join("store")).expect("removed");
+    // The engine is still closing, and a compaction can create a file during the removal.
+    until("the removal", async || std::fs::remove_dir_all(tmpfs.path().join("store")).ok()).await;
     tmpfs.resize("400m");
     let is_gone = |why: &String| why.contains("was deleted");
     until("the report", async || store.health().problem.filter(is_gone)).await;
