@@ -153,6 +153,10 @@ impl Clients {
 }
 
 impl Write {
+    pub(super) fn without_headers(endpoint: Endpoint) -> Self {
+        Self { endpoint, headers: Vec::new(), id: uuid(), text: "first" }
+    }
+
     pub(super) fn request(&self) -> Request {
         let Endpoint { client, method, host, path } = &self.endpoint;
         let mut request = Request::new(method, path).body(client.content(&self.id, self.text));

@@ -89,6 +89,10 @@ impl Oracle {
         files.write(&policy.0);
         let started = site.serve(&files, FLEET_DATABASE + 1 + self.plain.len()).await;
         let gateway = started.map_err(|log| anyhow!("the plain gateway does not start: {log}"))?;
+        if let Some(previous) = self.plain.last() {
+            self.has_removed_guard |= guards_every_method(site, &previous.gateway).await
+                && !guards_every_method(site, &gateway).await;
+        }
         self.plain.push(Plain {
             gateway,
             files,
@@ -250,6 +254,12 @@ impl Outcome {
     fn has_run(&self) -> bool {
         matches!(self, Self::Fresh | Self::Unprotected | Self::Unguarded)
     }
+}
+
+/// No warning names a lost guard for a method that no route lists, so a request has to show it.
+async fn guards_every_method(site: &Site, gateway: &Gateway) -> bool {
+    let write = Write::without_headers(Endpoint { method: "MOVE", ..Endpoint::at("/cart") });
+    exchange(site, gateway, &write, 0).await != Outcome::Unguarded
 }
 
 /// The API says whether the request ran. Its response says which attempt it was made for.

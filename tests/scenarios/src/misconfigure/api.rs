@@ -15,6 +15,7 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
+use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -71,7 +72,7 @@ async fn execute(
     runs: Runs,
 ) -> Result<Response<BoxBody<Bytes, Infallible>>> {
     let (head, body) = request.into_parts();
-    body.collect().await?;
+    let body = body.collect().await?.to_bytes();
     let write = head.headers.get(WRITE).context("not a write of the trial")?.to_str()?;
     if let Some(status) = head.headers.get(REFUSE) {
         return Ok(Response::builder().status(status.as_bytes()).body(Full::default().boxed())?);
@@ -94,8 +95,13 @@ async fn execute(
         return Ok(response.header(CONTENT_TYPE, GRPC).body(body.boxed())?);
     }
     let json = match head.uri.path() {
-        "/mcp" | "/a2a" => r#"{"jsonrpc":"2.0","id":1,"result":{"content":[]}}"#,
-        _ => r#"{"data":{"order":1}}"#,
+        "/mcp" | "/a2a" => {
+            let call: Value = serde_json::from_slice(&body).unwrap_or_default();
+            json!({ "jsonrpc": "2.0", "id": call["id"], "result": { "content": [] } })
+        }
+        _ => json!({ "data": { "order": 1 } }),
     };
-    Ok(response.header(CONTENT_TYPE, "application/json").body(Full::from(json).boxed())?)
+    Ok(response
+        .header(CONTENT_TYPE, "application/json")
+        .body(Full::from(json.to_string()).boxed())?)
 }

@@ -43,7 +43,7 @@ pub(crate) const RECIPES: &[Recipe] = &[
         clients: &[Client {
             path: "/a2a",
             headers: &[JSON, TOKEN],
-            body: r#"{"jsonrpc":"2.0","id":1,"method":"SendMessage",
+            body: r#"{"jsonrpc":"2.0","id":"{id}","method":"SendMessage",
                 "params":{"message":{"messageId":"{id}","parts":[{"text":"{text}"}]}}}"#,
         }],
     },
@@ -132,19 +132,19 @@ pub(crate) const RECIPES: &[Recipe] = &[
             Client {
                 path: "/mcp",
                 headers: &[JSON, TOKEN],
-                body: r#"{"jsonrpc":"2.0","id":1,"method":"tools/call",
+                body: r#"{"jsonrpc":"2.0","id":"{id}","method":"tools/call",
                     "params":{"name":"order","arguments":{"idempotency_key":"{id}","note":"{text}"}}}"#,
             },
             Client {
                 path: "/mcp",
                 headers: &[JSON, TOKEN, KEY],
-                body: r#"{"jsonrpc":"2.0","id":1,"method":"tools/call",
+                body: r#"{"jsonrpc":"2.0","id":"{id}","method":"tools/call",
                     "params":{"name":"order","arguments":{"item":"{id}","note":"{text}"}}}"#,
             },
             Client {
                 path: "/mcp",
                 headers: &[JSON, TOKEN],
-                body: r#"{"jsonrpc":"2.0","id":1,"method":"tools/call",
+                body: r#"{"jsonrpc":"2.0","id":"{id}","method":"tools/call",
                     "params":{"name":"book_room","arguments":{"room":"{id}","note":"{text}"}}}"#,
             },
         ],
