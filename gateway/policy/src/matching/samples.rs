@@ -109,18 +109,26 @@ impl Samples {
 
     /// Filters that together let the `wanted` samples pass, and no others except variants. Usually that is one filter.
     ///
+    /// The samples do not have every spelling of a path, so they cannot show that no variant is wanted. `foreign` has
+    /// the patterns of which the caller knows that. Only their variants are excluded.
+    ///
     /// `path` is a pattern that all wanted requests match. It is used if that is enough, or if `needs_path` is set.
     pub fn describe(
         &self,
         wanted: &BTreeSet<usize>,
+        foreign: &[RequestPattern],
         path: Option<&PathPattern>,
         needs_path: bool,
     ) -> Vec<RequestFilter> {
         let by_path = RequestFilter { path: path.cloned(), ..RequestFilter::default() };
         let base = if needs_path { by_path.clone() } else { RequestFilter::default() };
         let others = self.list.iter().enumerate().filter(|(at, _)| !wanted.contains(at));
-        let unwanted: Vec<&Sample> = others.map(|(_, it)| it).filter(|it| !it.is_variant).collect();
         let mut left: Vec<&Sample> = wanted.iter().map(|at| &self.list[*at]).collect();
+        let foreign: Vec<&RequestPattern> =
+            foreign.iter().filter(|pattern| !left.iter().any(|it| it.matches(pattern))).collect();
+        let unwanted: Vec<&Sample> = (others.map(|(_, it)| it))
+            .filter(|it| !it.is_variant || foreign.iter().any(|pattern| it.matches(pattern)))
+            .collect();
         let is_enough = |filter: &&RequestFilter| {
             left.iter().all(|it| it.is_in(filter)) && !unwanted.iter().any(|it| it.is_in(filter))
         };
@@ -141,6 +149,7 @@ impl Samples {
                 |samples: &[&Sample]| samples.iter().filter(|it| it.matches(pattern)).count();
             (count(&left), pattern.has_variants, Reverse(count(&unwanted)))
         });
+        let exceptions = [foreign, exceptions].concat();
         let mut filters = Vec::new();
         while let Some(first) = left.pop() {
             let around = |matching: Option<&RequestPattern>| {
@@ -232,6 +241,7 @@ mod tests {
 
     use super::*;
     use crate::matching::matcher::Matcher;
+    use crate::routes::{Coverage, RouteOutline};
 
     fn matcher(text: &str) -> RouteMatch {
         let (methods, place) = text.split_once(' ').expect("methods and a place");
@@ -251,7 +261,7 @@ mod tests {
         let others: Vec<RequestPattern> = before.iter().cloned().map(Into::into).collect();
         let samples = Samples::of(&after[0].clone().into(), &others, |it| is_first(&new, it));
         let wanted = (0..samples.list.len()).filter(|at| is_first(&old, &samples.list[*at]));
-        samples.describe(&wanted.collect(), Some(&before[0].path), false)
+        samples.describe(&wanted.collect(), &[], Some(&before[0].path), false)
     }
 
     #[test]
@@ -280,7 +290,7 @@ mod tests {
         let samples =
             Samples::of(&matcher("POST,PUT /{x}").into(), std::slice::from_ref(&old), is_taken);
         let wanted = (0..samples.list.len()).filter(|at| samples.list[*at].matches(&old));
-        let filters = samples.describe(&wanted.collect(), Some(&old.matcher.path), false);
+        let filters = samples.describe(&wanted.collect(), &[], Some(&old.matcher.path), false);
         let passes = |method, path| filters.iter().any(|it| it.contains("", method, path));
         assert!(passes("POST", "/Pay"), "{filters:?}");
         assert!(!passes("PUT", "/pay") && !passes("POST", "/other"), "{filters:?}");
@@ -288,7 +298,46 @@ mod tests {
 
     const ROUTE: &str = "(ANY|POST|POST,PUT) (h|)(/[ab]|/\\{x\\})?(/[ab]|/\\{y\\}|/\\{\\*r\\})";
 
+    fn coverage(routes: &[(String, bool)]) -> Coverage {
+        let outlines = routes.iter().map(|(text, has_variants)| RouteOutline {
+            operation: String::new(),
+            matcher: matcher(text),
+            has_variants: *has_variants,
+            mode: None,
+        });
+        Coverage::new(outlines.collect())
+    }
+
     proptest! {
+        #[test]
+        fn excluding_the_variants_of_other_routes_loses_no_request_that_has_moved(
+            before in prop::collection::vec((ROUTE, any::<bool>()), 2..6),
+            after in prop::collection::vec((ROUTE, any::<bool>()), 1..3),
+        ) {
+            let (old, new) = (coverage(&before), coverage(&after));
+            let is_first =
+                |all: &Coverage, it: &Sample| all.route_for(&it.host, &it.method, &it.path) == Some(0);
+            let mut others: Vec<_> = old.routes().iter().map(RouteOutline::pattern).collect();
+            let samples = Samples::of(&new.routes()[0].pattern(), &others, |it| is_first(&new, it));
+            let wanted = (0..samples.list.len()).filter(|at| is_first(&old, &samples.list[*at])).collect();
+            others.retain(|it| it.has_variants && !old.routes_for_variants(it).contains(&0));
+            let [wide, narrow] = [&[][..], &others]
+                .map(|foreign| samples.describe(&wanted, foreign, Some(&old.routes()[0].matcher.path), false));
+            let longer = |path: &String| ["a", "b", "c", "A", "B", ""].map(|last| format!("{path}/{last}"));
+            let mut paths = vec![String::new()];
+            for _ in 0..3 {
+                paths = paths.iter().filter(|it| !it.ends_with('/')).flat_map(longer).collect();
+                for (path, host) in paths.iter().flat_map(|path| [(path, "h"), (path, "g")]) {
+                    for method in ["POST", "PUT"] {
+                        let has_moved = [&old, &new].iter().all(|it| it.route_for(host, method, path) == Some(0));
+                        let passes = |all: &[RequestFilter]| all.iter().any(|it| it.contains(host, method, path));
+                        let is_lost = has_moved && !wanted.is_empty() && passes(&wide) && !passes(&narrow);
+                        prop_assert!(!is_lost, "{} {}{}: {:?}", method, host, path, narrow);
+                    }
+                }
+            }
+        }
+
         #[test]
         fn the_filters_let_exactly_the_requests_pass_that_have_moved(
             before in prop::collection::vec(ROUTE, 1..6),

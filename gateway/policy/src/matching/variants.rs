@@ -55,6 +55,6 @@ impl Variants {
 }
 
 /// The number of segments before `{*rest}`.
-fn fixed_segments(pattern: &PathPattern) -> usize {
+pub(crate) fn fixed_segments(pattern: &PathPattern) -> usize {
     pattern.segments().iter().filter(|segment| !matches!(segment, Segment::Rest(_))).count()
 }

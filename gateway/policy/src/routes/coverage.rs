@@ -11,7 +11,7 @@ use crate::matching::matcher::{Matcher, RouteMatch};
 use crate::matching::pattern::{PathPattern, SEGMENTS_MAX, Segment};
 use crate::matching::requests::RequestPattern;
 use crate::matching::route_index::RouteIndex;
-use crate::matching::variants::Variants;
+use crate::matching::variants::{Variants, fixed_segments};
 use crate::routes::guard::Mode;
 use crate::routes::policy_set::PolicySet;
 use crate::values::method::SAFE_METHODS;
@@ -116,6 +116,22 @@ impl Coverage {
     /// The positions of the routes that may take some requests of this pattern.
     pub fn routes_near(&self, pattern: &RequestPattern) -> BTreeSet<usize> {
         folded(pattern).flat_map(|matcher| self.all.candidates(&matcher)).collect()
+    }
+
+    /// Like [`Self::routes_near`]. But if a route with `variants` has this pattern, those that it outranks are left out.
+    pub fn routes_for_variants(&self, pattern: &RequestPattern) -> BTreeSet<usize> {
+        let mut near = self.routes_near(pattern);
+        let is_less_specific = |at: &usize| {
+            fixed_segments(&self.routes[*at].matcher.path) < fixed_segments(&pattern.matcher.path)
+        };
+        let mut with_variants = near.iter().filter(|at| self.routes[**at].has_variants);
+        // Among the routes with `variants`, a less specific path can win, for example by its host.
+        if !with_variants.clone().any(is_less_specific)
+            && with_variants.any(|at| self.routes[*at].pattern() == *pattern)
+        {
+            near.retain(|at| !is_less_specific(at));
+        }
+        near
     }
 
     /// The writes that these routes guard, and those of `after` do not.

@@ -7,6 +7,7 @@
 
 mod components;
 mod files;
+mod foreign;
 mod redefine;
 mod table;
 mod unused;

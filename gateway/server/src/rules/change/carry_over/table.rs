@@ -14,6 +14,7 @@ use oncegate_policy::matching::{RequestFilter, RequestPattern};
 use oncegate_policy::routes::{Guard, OVERLAPS_MAX, ScopeSource, record_lifetime};
 use serde_json::{Value, json};
 
+use super::foreign;
 use super::redefine::{NAME_THE_FILE, Redefinitions};
 use crate::rules::change::excess::{has_own_records, may_merge};
 use crate::rules::change::judge::{Need, NeedEnd, RouteVerdict};
@@ -28,6 +29,7 @@ pub(super) struct OverlapTable<'a> {
     pub(super) fields: Value,
     /// The first of the needs that it meets.
     pub(super) need: &'a Need<'a>,
+    all_needs: Vec<&'a Need<'a>>,
     pub(super) until: SystemTime,
     /// The earliest end that is enough.
     until_min: SystemTime,
@@ -43,7 +45,8 @@ impl OverlapTable<'_> {
     /// Each of these needs its own table in the file.
     fn filters(&self, verdict: &RouteVerdict<'_>) -> Vec<RequestFilter> {
         let (path, needs_path) = (&self.need.rule.requests.path, self.fields.get("path").is_some());
-        verdict.samples.describe(&self.requests, path.as_ref(), needs_path)
+        let foreign = foreign::patterns(verdict, &self.all_needs);
+        verdict.samples.describe(&self.requests, &foreign, path.as_ref(), needs_path)
     }
 }
 
@@ -59,7 +62,9 @@ pub(super) fn all<'a>(
         let fields = settings(verdict, need, redefinitions, &written.file)?;
         let (until_min, until) = verdict.ends_of(need, now);
         let (need_end, requests) = (verdict.end_if_postponed(need), need.requests.clone());
-        join(&mut rules, OverlapTable { fields, need, until, until_min, need_end, requests });
+        let all_needs = vec![need];
+        let table = OverlapTable { fields, need, all_needs, until, until_min, need_end, requests };
+        join(&mut rules, table);
     }
     let mut tables = Vec::new();
     for rule in &rules {
@@ -123,6 +128,7 @@ fn join<'a>(tables: &mut Vec<OverlapTable<'a>>, mut new: OverlapTable<'a>) {
     };
     let mut table = tables.remove(at);
     table.requests.append(&mut new.requests);
+    table.all_needs.append(&mut new.all_needs);
     (table.until, table.until_min) =
         (table.until.max(new.until), table.until_min.max(new.until_min));
     table.need_end = table.need_end.max(new.need_end);
