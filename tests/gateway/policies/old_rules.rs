@@ -97,6 +97,26 @@ async fn an_old_catch_all_leaves_out_the_requests_that_another_route_had() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_old_catch_all_leaves_out_every_spelling_that_another_route_had() {
+    let (upstream, store) = world().await;
+    let cart = (Route::guarded("cart", "/cart").scope_header("X-Account"))
+        .set("match", r#"{ methods = ["POST"], path = "/cart", variants = true }"#);
+    let wishes = Route::guarded("wishes", "/wishes").scope_header("X-Account");
+    let before = policy(&upstream).route(webhook("/{*all}")).route(cart).route(wishes);
+    let gateway = Gateway::start(&store, before).await;
+    // The route for `/wishes` has no variants, so this request belongs to the catch-all.
+    let first = gateway.send(with_id("POST", "/Wishes")).await;
+    let renamed = catch_all().set("operation", "\"renamed\"");
+    for (route, paths) in [(catch_all(), ["/cart/", "/Cart"]), (renamed, ["/cArt/", "/CART"])] {
+        gateway.reload_as_advised(policy(&upstream).route(route)).await;
+        gateway.send(with_id("POST", "/Wishes")).await.is_replay_of(first.is_fresh(201));
+        for path in paths {
+            customers_are_apart(&gateway, "POST", path).await;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_overlap_for_too_many_requests_loads_is_reported_and_is_corrected() {
     let (upstream, store) = world().await;
     let before = policy(&upstream).route(catch_all()).route(webhook("/webhooks"));
