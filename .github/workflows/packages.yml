@@ -36,7 +36,7 @@ jobs:
         with:
           init-shell: none
       - run: make packages
-      - run: make cases-aarch64 CARGO_PROFILE_DEV_DEBUG=false
+      - run: make cases-aarch64
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
           name: oncegate-${{ github.ref_name }}

@@ -12,9 +12,6 @@ runs:
     # The checkout belongs to the runner, and the container runs as root.
     - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       shell: bash
-    # As in .ci/run. With another value, no cached dependency would fit.
-    - run: echo CARGO_PROFILE_DEV_DEBUG=false >>"$GITHUB_ENV"
-      shell: bash
     - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
       with:
         init-shell: none
