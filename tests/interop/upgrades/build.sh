@@ -2,13 +2,24 @@
 # Builds the program of each release in releases.txt from its commit, as target/releases/COMMIT/oncegate.
 # A program that is there is not built again. With versions as arguments, only those are built, and after
 # --and-next also the release that follows each. RELEASE_PROGRAM=oncegate-events builds that program instead.
+#
+# RELEASE_DEPENDENCIES=today builds a release with today's lock file, which saves compiling the plugin engine again
+# after an update. That is not exactly the released program, so the next run without this variable builds it again.
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 work=$target/releases/work
 program=${RELEASE_PROGRAM:-oncegate}
 
+wants_todays_dependencies() { [ "${RELEASE_DEPENDENCIES:-}" = today ]; }
+
+is_built() { # commit
+  local built=$target/releases/$1/$program
+  [ -x "$built" ] && { wants_todays_dependencies || [ ! -e "$built.todays-dependencies" ]; }
+}
+
 build() { # version, commit
+  local built=$target/releases/$2/$program
   if ! git cat-file -e "$2^{commit}" 2>/dev/null; then
     echo "upgrades: release $1 is built from commit $2, which this checkout does not have." >&2
     echo "Use a git clone with its history. In a shallow clone, run: git fetch --unshallow" >&2
@@ -19,6 +30,12 @@ build() { # version, commit
   rm -rf "$work/source" "$work"/target/debug/{.fingerprint,build,deps}/*oncegate*
   mkdir -p "$work/source" "$work/target/debug" "$target/releases/$2"
   git archive "$2" | tar -x -C "$work/source"
+  rm -f "$built" "$built.todays-dependencies"
+  if wants_todays_dependencies; then
+    touch "$built.todays-dependencies"
+    cp Cargo.lock "$work/source"
+    "${CARGO:-cargo}" update --quiet --workspace --manifest-path "$work/source/Cargo.toml"
+  fi
 
   # Today's profile and a copy of today's compiled dependencies: cargo compiles only those that differ.
   # The workspace's own crates are not copied, because cargo could take them for the release's.
@@ -32,14 +49,14 @@ build() { # version, commit
   (cd "$work/source" && CARGO_TARGET_DIR=$work/target CARGO_INCREMENTAL=0 \
     "${CARGO:-cargo}" build --locked --workspace --bin "$program" --config "$work/profile.toml" \
     --features wasmtime/winch,wasmtime/gc,wasmtime/gc-copying,wasmparser/hash-collections)
-  mv "$work/target/debug/$program" "$target/releases/$2/$program"
+  mv "$work/target/debug/$program" "$built"
 }
 
 previous=none
 while read -r version commit _ <&3; do
   case $version in '#'* | '') continue ;; esac
   if [ $# -eq 0 ] || [[ " $* " == *" $version "* || " $* " == " --and-next"*" $previous "* ]]; then
-    [ -x "$target/releases/$commit/$program" ] || build "$version" "$commit"
+    is_built "$commit" || build "$version" "$commit"
   fi
   previous=$version
 done 3<tests/interop/upgrades/releases.txt
