@@ -30,7 +30,7 @@ def first_steps(*beginnings: str) -> list[Command]:
 FIRST_ORDER = first_steps("oncegate init", "oncegate serve", "curl")
 # Each page, and what it takes for granted.
 PAGES = {
-    "README.md": [START_SHOP],
+    "README.md": [],
     "docs/tutorial.md": [],
     PROTECT: [START_SHOP],
     "docs/guide/signed-in-users.md": [],

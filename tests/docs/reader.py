@@ -17,8 +17,8 @@ from transcript import Command
 TIMEOUT_S = 180
 REPEAT_EVERY_S = 0.3
 SHOP_PORT, GATEWAY_PORT, ADMIN_PORT = "9001", "8080", "9900"
-# A second gateway with its admin listener, Redis, and the identity provider.
-OTHER_PORTS = ("8081", "9901", "6379", "9002")
+# A second gateway with its admin listener, two ports for Redis, and the identity provider.
+OTHER_PORTS = ("8081", "9901", "6379", "6380", "9002")
 # A server's log, and the progress lines of a slow machine. They come at any time, so no page can show them.
 NOISE = re.compile(r"\d{4}-\S+Z +(INFO|WARN) |.*compiling.* …$")
 

@@ -17,8 +17,11 @@ use crate::common::{ADMIN_TOKEN, repository};
 /// The pages' example of the first digits of an identity.
 const SHORT_IDENTITY: &str = "5f0c83d1b7a2";
 
-const PAGES: [&str; 13] = [
+const SHOP: &str = "docs/tutorial/shop.py";
+
+const PAGES: [&str; 14] = [
     "README.md",
+    "docs/tutorial.md",
     "docs/guide/openapi.md",
     "docs/operations/security.md",
     "docs/reference/admin-api.md",
@@ -97,14 +100,15 @@ impl Reader {
     /// Creates the files and programs that the pages use.
     fn prepare(&self) {
         let at = |name: &str| self.directory.path().join(name);
-        for directory in ["policies", "bin"] {
-            fs::create_dir(at(directory)).expect("made");
+        for directory in ["policies", "bin", "docs/tutorial"] {
+            fs::create_dir_all(at(directory)).expect("made");
         }
         for (from, to) in
             [("demo.toml", "policies/demo.toml"), ("examples/webhooks.yaml", "webhooks.yaml")]
         {
             fs::copy(repository().join("policies").join(from), at(to)).expect("copied");
         }
+        fs::copy(repository().join(SHOP), at(SHOP)).expect("copied");
         fs::write(at("my.wasm"), guests::header_key()).expect("written");
         fs::write(at("requests.jsonl"), "{\"url\": \"/v1/orders?x=1\"}\n").expect("written");
         fs::write(at("openapi.yaml"), include_str!("../policies/openapi.yaml")).expect("written");
@@ -130,6 +134,7 @@ impl Reader {
             .args(["-ec", script])
             .current_dir(self.directory.path())
             .env("PATH", format!("{}:{path}", self.directory.path().join("bin").display()))
+            .env("HOME", self.directory.path())
             .env("TOKEN", ADMIN_TOKEN)
             .env("ONCEGATE_ADMIN__TOKEN", ADMIN_TOKEN)
             .env("ONCEGATE_ADMIN__ADDRESS", self.gateway.admin_address().to_string()));
