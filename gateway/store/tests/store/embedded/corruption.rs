@@ -1,6 +1,6 @@
 //! Corruption is detected in every file of the store.
 //!
-//! The tests copy the files of an open store, corrupt the copy in one place, open it and reserve
+//! The tests copy the files of a store, corrupt the copy in one place, open it and reserve
 //! every key. Three outcomes are correct: the store does not open and names its directory, a call
 //! fails, or the key has its old verdict. A key must never become free.
 
@@ -12,10 +12,12 @@ use oncegate_store::{EmbeddedOptions, EmbeddedStore, Error, ErrorKind, Store};
 use tempfile::TempDir;
 
 use crate::support::calls::{finish, id, proceed, replayed, reserve};
-use crate::support::files::{Random, copy, files, trim_journals};
+use crate::support::files::{Random, copy, files};
 
 const FINISHED: u64 = 240;
 const RUNNING: u64 = 40;
+/// The engine's own tree, and the three of the store.
+const TREES: usize = 4;
 
 fn small() -> EmbeddedOptions {
     EmbeddedOptions { memtable_bytes: 64 << 10, cache_bytes: 1 << 20, ..Default::default() }
@@ -27,26 +29,40 @@ fn body(n: u64) -> Vec<u8> {
 }
 
 /// The files of a store with some records in tables, and some in several batches of the journal.
+///
+/// The store needs every file in it, so the tests can demand that any damage is detected. It is
+/// closed, because the engine of an open store flushes and compacts while its files are copied.
+/// Closing does not flush the journal, so it has the same batches as after `kill -9`.
 async fn store_image() -> TempDir {
-    let (dir, image) = (tempdir(), tempdir());
-    let store = EmbeddedStore::open(dir.path(), small()).await.expect("a store");
+    let image = tempdir();
+    let store = EmbeddedStore::open(image.path(), small()).await.expect("a store");
     for n in 0..FINISHED {
         let claim = proceed(&store, &id(n), 1).await;
         store.finish(&id(n), finish(claim, &body(n))).await.expect("stored");
     }
     // Reopen, so that the memtable has only the following writes.
     store.close().await;
-    let store = EmbeddedStore::open(dir.path(), small()).await.expect("a store");
+    let store = EmbeddedStore::open(image.path(), small()).await.expect("a store");
     for n in FINISHED..FINISHED + RUNNING {
         proceed(&store, &id(n), 1).await;
     }
-    // Copy while the store is open, to get the files that a killed process leaves.
-    copy(dir.path(), image.path());
     store.close().await;
-    trim_journals(&image.path().join("data"));
-    let kinds = |part: &str| files(image.path()).iter().filter(|name| has(name, part)).count();
-    assert!(kinds("tables/") > 2 && kinds(".jnl") == 1 && kinds("current") == 4);
+    remove_obsolete_files(image.path());
+
+    let names = files(image.path());
+    let count = |part: &str| names.iter().filter(|name| has(name, part)).count();
+    assert!(count("tables/") > 2 && count(".jnl") == 1 && count("current") == TREES, "{names:?}");
+    // Each tree has one list of tables, and the file `current`, which names that list.
+    let lists = names.iter().filter(|name| kind_of(name) == "table_lists").count();
+    assert_eq!(lists, 2 * TREES, "{names:?}");
     image
+}
+
+/// After a flush or a compaction, the engine keeps the replaced list and tables for a while. It
+/// removes them when it opens. Without workers, it then starts no flush that would leave new ones.
+fn remove_obsolete_files(store: &Path) {
+    let engine = fjall::Database::builder(store.join("data")).worker_threads_unchecked(0).open();
+    drop(engine.expect("the engine opens"));
 }
 
 fn has(name: &Path, part: &str) -> bool {
@@ -227,6 +243,21 @@ async fn fault_n5_a_missing_file_never_frees_a_key() {
         .await;
         assert!(!is_checked(&name) || outcomes.refused == 1, "{what}: {outcomes:?}");
     }
+}
+
+/// A killed process can leave a list of tables or a table that the engine has already replaced.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_file_that_is_obsolete_does_no_harm() {
+    let image = store_image().await;
+    let mut outcomes = Outcomes::default();
+    for name in ["data/keyspaces/1/v0", "data/keyspaces/1/tables/9999"] {
+        assert!(!image.path().join(name).exists(), "{name} is in use");
+        attempt(image.path(), name, &mut outcomes, |dir| {
+            fs::write(dir.join(name), "cut short").expect("written");
+        })
+        .await;
+    }
+    assert_eq!(outcomes.intact, 2, "{outcomes:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

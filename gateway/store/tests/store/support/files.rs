@@ -47,26 +47,14 @@ pub(crate) fn files(dir: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// Copies all files as they are at this moment. A file that is removed meanwhile is left out.
+/// Copies all files. The store must be closed, or have too few writes for a flush. Otherwise its
+/// engine replaces files meanwhile, and the copy is a mixture of two states.
 pub(crate) fn copy(from: &Path, to: &Path) {
     for name in files(from) {
         let target = to.join(&name);
         fs::create_dir_all(target.parent().expect("a folder")).expect("made");
-        match fs::copy(from.join(&name), &target) {
-            Ok(_) => {}
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
-            Err(error) => panic!("{}: {error}", name.display()),
-        }
-    }
-}
-
-/// Truncates the preallocated zeros of the journals, as the engine does after a crash.
-pub(crate) fn trim_journals(data: &Path) {
-    for name in files(data) {
-        if name.extension().is_some_and(|extension| extension == "jnl") {
-            let path = data.join(name);
-            let bytes = fs::read(&path).expect("readable");
-            fs::write(&path, without_trailing_zeros(&bytes)).expect("writable");
+        if let Err(error) = fs::copy(from.join(&name), &target) {
+            panic!("{}: {error}", name.display());
         }
     }
 }
