@@ -30,6 +30,26 @@ fn plain_cargo_and_the_whole_suite_compile_a_dependency_with_the_same_features()
     }
 }
 
+/// The profile's `lto` applies only to what a program links. So a dependency of macros and build scripts is compiled
+/// again if a program begins to link it.
+#[test]
+fn the_whole_suite_links_no_dependency_that_plain_cargo_needs_only_for_building() {
+    let linked_by_whole_suite = dependencies(&["--workspace", "--edges=no-build,no-proc-macro"]);
+    for (all, linked) in [
+        ("--edges=no-dev", "--edges=no-dev,no-build,no-proc-macro"),
+        ("--edges=normal,build,dev", "--edges=no-build,no-proc-macro"),
+    ] {
+        let all = dependencies(&[all]);
+        let only_for_building = &all - &dependencies(&[linked]);
+        assert!(!only_for_building.is_empty());
+        let different = &only_for_building & &linked_by_whole_suite;
+        assert!(
+            different.is_empty(),
+            "add {different:#?} to the dependencies of tests/shared-features"
+        );
+    }
+}
+
 #[test]
 fn plain_cargo_builds_neither_the_kafka_client_nor_the_benchmarks() {
     let (plain, whole_suite) = (dependencies(&[]), dependencies(&["--workspace"]));
