@@ -36,6 +36,12 @@ async fn rows_ids_and_offsets_of_0_6_0_keep_their_keys() {
     share_tables_and_a_group_with(&release("0.6.0")).await;
 }
 
+#[tokio::test]
+#[ignore = "needs Kafka, PostgreSQL and the previous release: make events-test"]
+async fn rows_ids_and_offsets_of_0_7_0_keep_their_keys() {
+    share_tables_and_a_group_with(&release("0.7.0")).await;
+}
+
 async fn share_tables_and_a_group_with(release: &Path) {
     let (world, broker, gate) = (World::start().await, Broker::start().await, Gate::new());
     broker.create("orders", 1);
@@ -79,18 +85,28 @@ async fn share_tables_and_a_group_with(release: &Path) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Kafka and the previous release: make events-test"]
 async fn notes_and_letters_keep_their_meaning_between_0_6_0_and_today() {
-    let world = billing::World::start().await;
-    let (old, new) = (release("0.6.0"), beside_us().join("oncegate-events"));
-    for (topic, programs) in [("upgrade", [&old, &new]), ("rollback", [&new, &old])] {
-        a_note_keeps_a_record_from_running_again(&world, topic, programs).await;
-    }
-    letters_pass_between_releases(&world, &old).await;
+    notes_and_letters_pass_between_releases(release("0.6.0")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Kafka and the previous release: make events-test"]
+async fn notes_and_letters_keep_their_meaning_between_0_7_0_and_today() {
+    notes_and_letters_pass_between_releases(release("0.7.0")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Kafka and the previous release: make events-test"]
 async fn letters_keep_their_meaning_between_0_5_0_and_today() {
     letters_pass_between_releases(&billing::World::start().await, &release("0.5.0")).await;
+}
+
+async fn notes_and_letters_pass_between_releases(old: PathBuf) {
+    let world = billing::World::start().await;
+    let new = beside_us().join("oncegate-events");
+    for (topic, programs) in [("upgrade", [&old, &new]), ("rollback", [&new, &old])] {
+        a_note_keeps_a_record_from_running_again(&world, topic, programs).await;
+    }
+    letters_pass_between_releases(&world, &old).await;
 }
 
 /// The route remembers keys for a day, which a new record shows to the second program.
