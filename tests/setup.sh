@@ -56,14 +56,14 @@ for purpose; do
   case $purpose in
     run | plugins | receipts) ;;
     check) if [ "$EUID" -eq 0 ] || [ -z "$conda" ]; then needed+=(redis-server); fi ;;
-    lint) needed+=(python3-venv) ;;
+    lint) needed+=(python3-venv "$node" npm go:golang-go) ;;
     docs) needed+=(python3-venv npm) ;;
     docs-test) needed+=(python3-venv curl openssl redis-server sqlite3 "$node" npm) ;;
     test)
       needed+=(redis-server curl faketime "$nginx" xz:xz-utils)
       needed+=("$postgres" /usr/sbin/pgbouncer:pgbouncer "${openssl[@]}")
       ;;
-    api) needed+=(git python3) ;;
+    api | full) needed+=(git python3) ;;
     openssl) needed+=("${openssl[@]}") ;;
     edge) needed+=("${servers[@]}") ;;
     neighbours-quick) needed+=(redis-server curl "${servers[@]}") ;;
@@ -108,7 +108,7 @@ for purpose; do
       ;;
     upgrades) needed+=(redis-server "$postgres" git faketime xz:xz-utils) ;;
     *)
-      echo "usage: setup.sh run|check|plugins|test|lint|docs[-test]|openssl|api|edge|neighbours[-quick]|clients[-quick]|recipes[-quick]|receipts[-django|-fastapi|-express|-go|-lint]|deploy|release|packages|aarch64|publish|languages|console|openapi|bench[-full|-instructions]|conformance-peers|events|upgrades …" >&2
+      echo "usage: setup.sh run|check|plugins|test|lint|docs[-test]|openssl|api|full|edge|neighbours[-quick]|clients[-quick]|recipes[-quick]|receipts[-django|-fastapi|-express|-go|-lint]|deploy|release|packages|aarch64|publish|languages|console|openapi|bench[-full|-instructions]|conformance-peers|events|upgrades …" >&2
       exit 2
       ;;
   esac
@@ -235,6 +235,15 @@ node_packages() { # folder of package.json, folder for node_modules, option of n
     cp "$1/package-lock.json" "$2/node_modules/installed.json"
 }
 
+# For a template, which has no lock file.
+unlocked_node_packages() { # package.json, folder for node_modules
+  if cmp -s "$1" "$2/node_modules/installed.json"; then return; fi
+  say "installing $1 in $2"
+  mkdir -p "$2" && cp "$1" "$2/package.json"
+  npm install --prefix "$2" --no-package-lock --ignore-scripts --no-audit --no-fund --silent >&2 &&
+    cp "$1" "$2/node_modules/installed.json"
+}
+
 # Unpacks one package of npm, without its dependencies.
 npm_archive() { # package@version, SHA-256 of its archive, folder
   if [ -e "$3/installed-$2" ]; then return; fi
@@ -301,6 +310,11 @@ if wanted lint; then
   python_packages tests/lint-requirements.txt target/tools/ruff
   ln -sfr target/tools/ruff/bin/{ruff,mypy} target/tools/bin/
   [ -z "$conda" ] || from_conda actionlint actionlint target/tools/bin/actionlint || say "actionlint is left out"
+  # For tests/sdks/lint.sh. The type checkers have the versions that the templates name.
+  node_packages tests/sdks target/sdks/eslint --ignore-scripts
+  unlocked_node_packages plugins/templates/typescript/package.json target/sdks
+  python_packages plugins/templates/python/requirements.txt target/sdks/python
+  go mod download -C plugins/templates/go
 fi
 
 if wanted docs; then

@@ -114,7 +114,6 @@ impl PluginBuilder {
                 .context("the build commands of 0.6.0")?;
         }
         if let Some(sdk) = sdk {
-            project.shell(sdk.lint)?;
             sdk.check(environment, &project)?;
         }
 

@@ -55,10 +55,9 @@ impl BuildEnvironment {
         path.extend(env::split_paths(&env::var_os("PATH").unwrap_or_default()));
         let mut environment = Self { root, path: env::join_paths(path)?, packages: PathBuf::new() };
         let install = format!(
-            "python3 -m venv {0}\n{0}/bin/pip install --quiet {1} -r {2}/../lint-requirements.txt",
+            "python3 -m venv {0}\n{0}/bin/pip install --quiet {1}",
             tools.display(),
-            TOOLS.join(" "),
-            env!("CARGO_MANIFEST_DIR")
+            TOOLS.join(" ")
         );
         environment.shell("tools", &install).context("the toolchains")?;
         let libraries = fs::read_dir(tools.join("lib"))?.next().context("Python's libraries")??;

@@ -12,8 +12,6 @@ pub(super) struct Sdk {
     language: &'static str,
     /// The author's file.
     source: &'static str,
-    /// Checks the SDK's own code, unless the build does.
-    pub(super) lint: &'static str,
     /// The build commands that 0.6.0 printed, if they differ from today's. Scripts still have them.
     pub(super) released_build: Option<&'static str>,
 }
@@ -22,7 +20,6 @@ const SDKS: [Sdk; 5] = [
     Sdk {
         language: "typescript",
         source: "src/plugin.ts",
-        lint: "",
         released_build: Some(
             "npx tsc\nnode --test out/*.test.js\n\
              npx componentize-qjs --wit wit --world plugin --js out/plugin.js --sync --stub-wasi -o order-key.wasm",
@@ -31,31 +28,21 @@ const SDKS: [Sdk; 5] = [
     Sdk {
         language: "javascript",
         source: "plugin.js",
-        lint: "",
         released_build: Some(
             "node --test\n\
              npx componentize-qjs --wit wit --world plugin --js plugin.js --sync --stub-wasi -o order-key.wasm",
         ),
     },
-    Sdk {
-        language: "python",
-        source: "plugin.py",
-        lint: ".venv/bin/componentize-py -d wit -w plugin bindings out\n\
-               MYPYPATH=out mypy --strict --follow-imports=silent --platform wasi --cache-dir target/mypy *.py oncegate\n\
-               rm -r out",
-        released_build: None,
-    },
+    Sdk { language: "python", source: "plugin.py", released_build: None },
     Sdk {
         language: "go",
         source: "export_wit_world/plugin.go",
-        lint: "test -z \"$(gofmt -l oncegate export_wit_world)\"\n\
-               GOOS=wasip1 GOARCH=wasm go vet ./oncegate/... ./export_wit_world",
         released_build: Some(
             "GOOS=wasip1 GOARCH=wasm go build -buildmode=c-shared -ldflags=\"-w -checklinkname=0\" -o module.wasm .\n\
              oncegate plugin componentize module.wasm -o order-key.wasm",
         ),
     },
-    Sdk { language: "rust", source: "src/lib.rs", lint: "", released_build: None },
+    Sdk { language: "rust", source: "src/lib.rs", released_build: None },
 ];
 
 const MISTAKES: &str = r#"{"url":"/shops/7","headers":[["X-Case","error"]]}
