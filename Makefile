@@ -33,13 +33,19 @@ test: build-guests ## the whole test suite, or a part: make test TESTS="--test r
 	$(if $(TESTS),,$(CARGO) test --locked --workspace --doc --quiet)
 	@tests/run.sh $(TESTS)
 
-lint: setup-lint ## check formatting, dependencies and workflows, and run clippy, ruff and mypy
+# Last line: `suites: N passed, 0 failed, K not run`. It can be stopped, and continues with the suites that have not passed.
+full: setup-full ## every suite that .ci/run leaves out, which takes hours; a part: make full SUITES="api-check events"
+	@exec python3 -B tests/full/run.py $(SUITES)
+
+lint: setup-lint ## check formatting, dependencies and workflows; lint and type-check Rust, Python and the SDKs
 	$(CARGO) fmt --all --check
 	cargo-deny --locked --log-level error check bans licenses sources
 	@if command -v actionlint >/dev/null; then actionlint .github/workflows/*; else echo "lint: actionlint skipped" >&2; fi
-	ruff check --no-cache --quiet plugins/templates/python plugins/conformance/sdk deploy/receipts tests/interop/common tests/interop/receipts tests/interop/recipes $(DOCS_PYTHON) $(PACKAGES_PYTHON)
+	ruff check --no-cache --quiet plugins/conformance/sdk deploy/receipts tests/interop/common tests/interop/receipts tests/interop/recipes tests/full $(DOCS_PYTHON) $(PACKAGES_PYTHON)
 	mypy --strict --no-error-summary --cache-dir target/tools/mypy-cache $(DOCS_PYTHON)
 	mypy --strict --no-error-summary --cache-dir target/tools/mypy-cache --python-executable target/package-trials/bin/python $(PACKAGES_PYTHON)
+	mypy --strict --no-error-summary --cache-dir target/tools/mypy-cache tests/full
+	tests/sdks/lint.sh
 	$(COMPILER_MEMORY) $(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 
 format: setup-plugins ## format the Rust source
@@ -240,7 +246,7 @@ events-demo: setup-events build-events
 
 # The tests of `oncegate-events` that need PostgreSQL and Kafka: make events-test TESTS=relay
 events-test: setup-events build-events
-	@RELEASE_PROGRAM=oncegate-events tests/interop/upgrades/build.sh 0.5.0 0.6.0
+	@RELEASE_PROGRAM=oncegate-events tests/interop/upgrades/build.sh 0.5.0 0.6.0 0.7.0
 	$(CARGO) test --locked --workspace --test events -- --ignored --test-threads=2 $(TESTS)
 
 # What `oncegate-events` costs and how fast it is, beside a consumer that was written by hand; last line:

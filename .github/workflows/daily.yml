@@ -1,4 +1,4 @@
-# The suites that are too slow for every change, and the check for newly published advisories.
+# Runs `make full`, with one job for each suite of tests/full/suites.toml.
 name: Daily
 
 on:
@@ -10,52 +10,28 @@ permissions:
   contents: read
 
 jobs:
-  make:
-    name: make ${{ matrix.target }}
+  list:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    outputs:
+      matrix: ${{ steps.list.outputs.matrix }}
+    steps:
+      - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
+        with:
+          persist-credentials: false
+      - id: list
+        run: |
+          matrix=$(python3 -B tests/full/run.py --matrix)
+          echo "matrix=$matrix" >>"$GITHUB_OUTPUT"
+
+  suite:
+    name: ${{ matrix.suite }}
+    needs: list
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     strategy:
       fail-fast: false
-      matrix:
-        target:
-          - advisories
-          - api-check
-          - test
-          - cases-aarch64
-          - upgrade-test
-          - neighbours
-          - clients
-          - recipes
-          - receipts
-          - events
-          - events-test
-          - events-mistakes
-          - test-languages
-          - bench-instructions
-          - edge
-          - growth
-          - drill
-          - misconfigure
-          - postgres-failover
-          - chaos
-          - chaos-mistakes
-          - console-test
-          - deploy-check
-          - openapi-trial
-          - conformance-peers
-          - fuzz
-          - soak
-        include:
-          # gVisor needs to create namespaces.
-          - target: neighbours
-            options: --privileged
-          - target: chaos
-            arguments: SECONDS=600
-          # On two slow cores, the build takes up to 50 minutes, and each 10,000 inputs up to 35 more.
-          - target: fuzz
-            arguments: N=10000
-          - target: soak
-            arguments: SECONDS=900
+      matrix: ${{ fromJSON(needs.list.outputs.matrix) }}
     container:
       image: rust:1.95-bookworm
       options: --init ${{ matrix.options }}
@@ -66,4 +42,7 @@ jobs:
           # api-check and upgrade-test build releases from their commits.
           fetch-depth: 0
       - uses: ./.github/actions/prepare
-      - run: make ${{ matrix.target }} ${{ matrix.arguments }}
+      - run: make full SUITES=${{ matrix.suite }}
+      - name: Show the output of the suite
+        if: always()
+        run: cat target/full/*.log
