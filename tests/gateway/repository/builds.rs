@@ -7,6 +7,11 @@ use crate::common::{repository, text};
 
 /// Each dependency of a build, with its version and features.
 fn dependencies(selection: &[&str]) -> BTreeSet<String> {
+    packages_in(&trees(selection))
+}
+
+/// The dependencies of each selected package, with an empty line between two packages.
+fn trees(selection: &[&str]) -> String {
     let output = Command::new(env!("CARGO"))
         .args(["tree", "--locked", "--prefix=none", "--format={p} {f}"])
         .args(selection)
@@ -14,8 +19,11 @@ fn dependencies(selection: &[&str]) -> BTreeSet<String> {
         .output()
         .expect("cargo runs");
     assert!(output.status.success(), "{}", text(&output.stderr));
-    let tree = text(&output.stdout);
-    let others = tree.lines().filter(|line| !line.starts_with("oncegate-test-support "));
+    text(&output.stdout)
+}
+
+fn packages_in(trees: &str) -> BTreeSet<String> {
+    let others = trees.lines().filter(|line| !line.starts_with("oncegate-test-support "));
     others.map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
 }
 
@@ -31,23 +39,21 @@ fn plain_cargo_and_the_whole_suite_compile_a_dependency_with_the_same_features()
 }
 
 /// The profile's `lto` applies only to what a program links. So a dependency of macros and build scripts is compiled
-/// again if a program begins to link it.
+/// again, with all that depends on it, if another program of the same build links it.
 #[test]
-fn the_whole_suite_links_no_dependency_that_plain_cargo_needs_only_for_building() {
+fn the_whole_suite_links_no_dependency_that_the_gateway_needs_only_for_building() {
+    let of_gateway = |edges: &str| {
+        let trees = trees(&[edges]);
+        let gateway = trees.split("\n\n").next().expect("the first package");
+        assert!(gateway.starts_with("oncegate v"), "{gateway}");
+        packages_in(gateway)
+    };
+    let linked = of_gateway("--edges=no-dev,no-build,no-proc-macro");
+    let only_for_building = &of_gateway("--edges=no-dev") - &linked;
+    assert!(!only_for_building.is_empty());
     let linked_by_whole_suite = dependencies(&["--workspace", "--edges=no-build,no-proc-macro"]);
-    for (all, linked) in [
-        ("--edges=no-dev", "--edges=no-dev,no-build,no-proc-macro"),
-        ("--edges=normal,build,dev", "--edges=no-build,no-proc-macro"),
-    ] {
-        let all = dependencies(&[all]);
-        let only_for_building = &all - &dependencies(&[linked]);
-        assert!(!only_for_building.is_empty());
-        let different = &only_for_building & &linked_by_whole_suite;
-        assert!(
-            different.is_empty(),
-            "add {different:#?} to the dependencies of tests/shared-features"
-        );
-    }
+    let different = &only_for_building & &linked_by_whole_suite;
+    assert!(different.is_empty(), "let the gateway depend on {different:#?}, as it does on heck");
 }
 
 #[test]

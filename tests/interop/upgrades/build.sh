@@ -45,9 +45,13 @@ build() { # version, commit
       xargs -0 cp -a --update --parents --reflink=auto -t "$work/target/debug")
   fi
 
+  # The generator links heck, as today's gateway does. Otherwise the plugin engine would get other flags.
+  local programs=(--bin "$program")
+  [ ! -d "$work/source/plugins/tools/generate" ] || programs+=(--bin plugins)
+
   # 0.1.0 does not use these features, and later releases lack some. Without them the whole plugin engine would be compiled again.
   (cd "$work/source" && CARGO_TARGET_DIR=$work/target CARGO_INCREMENTAL=0 \
-    "${CARGO:-cargo}" build --locked --workspace --bin "$program" --config "$work/profile.toml" \
+    "${CARGO:-cargo}" build --locked --workspace "${programs[@]}" --config "$work/profile.toml" \
     --features wasmtime/winch,wasmtime/gc,wasmtime/gc-copying,wasmparser/hash-collections)
   mv "$work/target/debug/$program" "$built"
 }
