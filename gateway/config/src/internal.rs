@@ -14,12 +14,14 @@ pub fn shell_word(text: &str) -> String {
 }
 
 /// Like [`Log::start`](crate::log::Log::start), but passes audit lines and all other lines to these functions.
+/// While `keeps_audit_lines` returns true, no filter applies to audit lines.
 #[cfg(feature = "log")]
 pub fn start_log_with(
     log: crate::log::Log,
     default_filter: &str,
     audit: fn(&[u8]),
     other: fn(&[u8]),
+    keeps_audit_lines: fn() -> bool,
 ) {
-    log.start_with_sinks(default_filter, audit, other);
+    log.start_with_sinks(default_filter, audit, other, keeps_audit_lines);
 }

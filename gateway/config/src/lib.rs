@@ -20,6 +20,8 @@ pub mod internal;
 pub mod layers;
 #[cfg(feature = "log")]
 pub mod log;
+#[cfg(feature = "log")]
+mod log_filter;
 pub mod lookalike;
 mod misspelled;
 pub mod name;

@@ -5,8 +5,10 @@ use std::io::{self, Write};
 use clap::{Args, ValueEnum};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::writer::{MakeWriter, MakeWriterExt};
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
 
-const AUDIT_TARGET: &str = "oncegate_audit";
+use crate::log_filter::{LogFilter, is_audit_line};
 
 /// What the command line says about the log.
 #[derive(Args, Clone, Copy, Debug)]
@@ -25,29 +27,37 @@ enum LogFormat {
 impl Log {
     /// Installs the global subscriber. `default_filter` applies if `RUST_LOG` is unset or invalid.
     pub fn start(self, default_filter: &str) {
-        self.start_with(default_filter, io::stderr);
+        self.start_with(default_filter, io::stderr, || false);
     }
 
-    pub(crate) fn start_with_sinks(self, default_filter: &str, audit: fn(&[u8]), other: fn(&[u8])) {
-        let audit = (move || LineSink(audit)).with_filter(|event| event.target() == AUDIT_TARGET);
-        self.start_with(default_filter, audit.or_else(move || LineSink(other)));
+    pub(crate) fn start_with_sinks(
+        self,
+        default_filter: &str,
+        audit: fn(&[u8]),
+        other: fn(&[u8]),
+        keeps_audit_lines: fn() -> bool,
+    ) {
+        let audit = (move || LineSink(audit)).with_filter(is_audit_line);
+        self.start_with(default_filter, audit.or_else(move || LineSink(other)), keeps_audit_lines);
     }
 
     fn start_with(
         self,
         default_filter: &str,
         writer: impl for<'a> MakeWriter<'a> + Send + Sync + 'static,
+        keeps_audit_lines: fn() -> bool,
     ) {
-        let filter =
+        let configured =
             EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(default_filter));
-        let builder = tracing_subscriber::fmt()
-            .with_env_filter(filter)
+        let filter = LogFilter { configured, keeps_audit_lines };
+        let lines = tracing_subscriber::fmt::layer()
             .with_writer(writer)
             // Internal errors are printed to standard error too, which panics on a closed pipe.
             .log_internal_errors(false);
+        let registry = tracing_subscriber::registry();
         match self.log_format {
-            LogFormat::Text => builder.with_ansi(false).init(),
-            LogFormat::Json => builder.json().init(),
+            LogFormat::Text => registry.with(lines.with_ansi(false)).with(filter).init(),
+            LogFormat::Json => registry.with(lines.json()).with(filter).init(),
         }
     }
 }

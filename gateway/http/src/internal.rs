@@ -18,8 +18,10 @@ use tokio_util::sync::CancellationToken;
 pub use crate::listener::back_off::BackOff;
 pub use crate::listener::observer::RefusalObserver;
 pub use crate::listener::tls::{CertificateState, FailedRenewal, TlsFindings, check_tls};
-use crate::listener::{Server, Tls, serve_with};
-use crate::upstream::{CallError, LeaseEnd, ResponseBody, UpstreamClient, check_settings};
+use crate::listener::{Limits, Server, Tls, serve_with};
+use crate::upstream::{
+    CallError, LeaseEnd, ResponseBody, UpstreamClient, check_settings, socket_limit,
+};
 
 /// [`UpstreamClient::adopt`] for the product's own type of policy.
 pub fn adopt(client: &UpstreamClient, policy: &PolicySet) {
@@ -57,6 +59,16 @@ pub async fn send_stream(
 /// [`serve`](crate::listener::serve) with an observer.
 pub async fn serve_observed(tcp: TcpListener, server: Server, observer: Arc<dyn RefusalObserver>) {
     serve_with(tcp, server, Some(observer)).await;
+}
+
+/// Lets a listener with these limits close idle connections when it is full, instead of making new clients wait.
+pub fn shed_idle_connections(limits: &mut Limits) {
+    limits.sheds_idle = true;
+}
+
+/// Limits the sockets that this process has open to all upstreams together.
+pub fn limit_upstream_sockets(sockets: usize) {
+    socket_limit::set(sockets);
 }
 
 /// [`Tls::start`] for the product's own type of settings.

@@ -8,10 +8,11 @@
 //!
 //! `limiter → proxy_protocol → tls → stream → strict and hyper (HTTP/1), or http2 → service`
 //!
-//! `idle` closes a connection when its idle timeout expires, and at shutdown.
+//! `idle` closes a connection when its idle timeout expires, when `accept` needs room, and at shutdown.
 //!
 //! Each step has a timeout or a limit in [`Limits`]. Refusals are counted by reason.
 
+mod accept;
 pub(crate) mod back_off;
 mod connection;
 mod expect_continue;
@@ -37,7 +38,6 @@ mod tracked_body;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Router;
 use futures::FutureExt;
@@ -47,6 +47,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 use tokio_util::task::TaskTracker;
 
+use self::accept::Acceptor;
 use self::limiter::ConnectionLimiter;
 pub use self::metrics::{ConnectionMetrics, Refusals};
 use self::observer::RefusalObserver;
@@ -99,16 +100,10 @@ pub(crate) async fn serve_with(
             Err(error) => tracing::warn!(%error, "a connection could not be handed over"),
         }
     };
-    while let Some(Some(slot)) = server.stop.run_until_cancelled(limiter.acquire()).await {
-        match server.stop.run_until_cancelled(tcp.accept()).await {
-            Some(Ok(accepted)) => serve(slot, accepted),
-            Some(Err(error)) => {
-                // Usually temporary: no free file descriptor, or the client has already left.
-                tracing::warn!(%error, "cannot accept a connection");
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
-            None => break,
-        }
+    let mut acceptor = Acceptor::new(&tcp, &limiter, server.limits.sheds_idle);
+    while let Some(Some((slot, accepted))) = server.stop.run_until_cancelled(acceptor.next()).await
+    {
+        serve(slot, accepted);
     }
     // Serve the accept queue too: closing the socket would reset these connections.
     while let Some(slot) = limiter.try_acquire()

@@ -26,6 +26,7 @@ mod response_body;
 mod rewindable_body;
 mod sender;
 mod socket;
+pub(crate) mod socket_limit;
 mod status_line;
 
 use std::collections::BTreeMap;
@@ -310,7 +311,11 @@ async fn attempt(
     let mut fresh = false;
     loop {
         let connection = endpoint.connection(outgoing.client(), fresh).await;
-        let connection = connection.inspect_err(|_| endpoint.record_failure())?;
+        let connection = connection.inspect_err(|error| {
+            if !error.is_local {
+                endpoint.record_failure();
+            }
+        })?;
         if outgoing.lease_is_over() {
             connection.check_in();
             return Err(CallError::LeaseRanOut);

@@ -119,7 +119,13 @@ pub(crate) fn start_log(arguments: &Arguments) -> std::io::Result<()> {
     };
     if matches!(arguments.command, Command::Serve(_)) {
         process_log::start()?;
-        start_log_with(arguments.log, default_filter, process_log::push_audit, process_log::push);
+        start_log_with(
+            arguments.log,
+            default_filter,
+            process_log::push_audit,
+            process_log::push,
+            process_log::keeps_audit_lines,
+        );
     } else {
         arguments.log.start(default_filter);
     }

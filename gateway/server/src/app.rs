@@ -17,7 +17,9 @@ use std::time::Duration;
 use anyhow::Context as _;
 use oncegate_config::secret::read_token_file;
 use oncegate_config::terminal::output;
-use oncegate_http::internal::{serve_observed, start_tls};
+use oncegate_http::internal::{
+    limit_upstream_sockets, serve_observed, shed_idle_connections, start_tls,
+};
 use oncegate_http::listener::{self, Limits, Server, Tls, sockets};
 use oncegate_plugin_host::CompileCache;
 use oncegate_policy::loading::LoadedConfig;
@@ -38,6 +40,7 @@ use crate::admin;
 use crate::admin::port::{AdminPort, AdminSocket};
 use crate::base::cores;
 use crate::base::credential_files::{CredentialFile, CredentialFiles};
+use crate::base::open_files::{FileBudget, RAISE_THE_LIMIT};
 use crate::base::problem::refusal_handler;
 use crate::exchange::exchange;
 use crate::exchange::gateway::Gateway;
@@ -47,6 +50,7 @@ use crate::rules::generation::Generation;
 use crate::rules::plugins;
 use crate::telemetry::access_log::AccessLog;
 use crate::telemetry::metrics::process;
+use crate::telemetry::process_log;
 use crate::telemetry::traces::Traces;
 
 /// A running gateway.
@@ -80,7 +84,13 @@ pub async fn start(
 ) -> anyhow::Result<App> {
     process::started();
     let mut signals = Signals::catch()?;
-    let settings = loaded.settings.clone();
+    // A reload compares its settings with these, and not with those that were lowered to fit.
+    let written_settings = loaded.settings.clone();
+    let mut settings = loaded.settings.clone();
+    let file_shortage = fit_open_files(&mut settings);
+    if settings.admin.audit_log.is_none() {
+        process_log::keep_audit_lines();
+    }
     let mut admin_port = AdminPort::open_if_free(&settings);
     let cores = cores::start(&settings).context("a thread for requests cannot be started")?;
     let host = plugins::host_or_cache(&settings, default_cache)?;
@@ -97,6 +107,7 @@ pub async fn start(
     let (store, switch) = sealed(store, &settings.sealing, settings.store.compress)?;
     let mut gateway = Gateway::new(store, generation, &settings);
     gateway.credential_files = credential_files;
+    gateway.file_shortage = file_shortage;
     (gateway.store_place, gateway.store_warning) = (place, store_warning);
     gateway.access_log = access_log(&settings, &gateway).context("listener.access_log")?;
     gateway.traces = Traces::of_environment(gateway.metrics.telemetry_dropped.of(["spans"]))?;
@@ -128,7 +139,7 @@ pub async fn start(
     }
     let address = tcp.local_addr()?;
     let reloader =
-        watched.map(|files| Reloader::new(&gateway, host, &settings, files, admin_address));
+        watched.map(|files| Reloader::new(&gateway, host, &written_settings, files, admin_address));
     let sealing = SealingGate::new(switch, &settings.sealing);
     let activity = background::start(&gateway, reloader, sealing, &stop).await;
     let clients = client_listener(&gateway, &settings, tls, &stop, cores);
@@ -195,6 +206,14 @@ impl App {
     }
 }
 
+/// Lowers `listener.max_connections` if the limit of open files is too low for it, and then returns the reason.
+fn fit_open_files(settings: &mut Settings) -> Option<String> {
+    let budget = FileBudget::of_process(settings, cores::count_for(settings));
+    settings.listener.max_connections = budget.clients;
+    limit_upstream_sockets(budget.upstreams);
+    budget.shortage().inspect(|shortage| tracing::warn!("{shortage} {RAISE_THE_LIMIT}"))
+}
+
 /// A gateway whose store is not ready must not take over the address from a running gateway.
 fn check_take_over(gateway: &Gateway, address: SocketAddr) -> anyhow::Result<()> {
     let health = gateway.store.health();
@@ -227,12 +246,16 @@ fn client_listener(
     runtimes: Vec<Handle>,
 ) -> Server {
     let gateway_of_requests = Arc::clone(gateway);
+    let mut limits = Limits::from(&settings.listener);
+    if gateway.file_shortage.is_some() {
+        shed_idle_connections(&mut limits);
+    }
     Server {
         answer: Box::new(move |request| {
             Box::pin(exchange(Arc::clone(&gateway_of_requests), request))
         }),
         runtimes,
-        limits: Limits::from(&settings.listener),
+        limits,
         tls,
         counts: gateway.metrics.connections(),
         refuse: refusal_handler(&gateway.metrics.connections(), settings.problems.clone()),

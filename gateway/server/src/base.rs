@@ -13,6 +13,7 @@ pub(crate) mod fingerprint;
 pub(crate) mod framing;
 pub(crate) mod headers;
 pub(crate) mod json_text;
+pub(crate) mod open_files;
 pub(crate) mod outcome;
 pub(crate) mod owner;
 pub(crate) mod pass_reason;

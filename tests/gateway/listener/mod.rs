@@ -8,6 +8,7 @@ mod expect_continue;
 mod half_close;
 mod heads;
 mod lenient;
+mod open_files;
 mod overload;
 mod shapes;
 mod tls;

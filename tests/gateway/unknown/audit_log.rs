@@ -54,6 +54,46 @@ async fn a_refused_resolution_gets_a_second_line_in_the_audit_log() {
     running.await.expect("the client lives").is_fresh(201);
 }
 
+/// Frees a key, stops the gateway, and returns its log as soon as that has `expected`.
+async fn log_of_a_resolution(variables: &[(&str, &str)], expected: &str) -> String {
+    let upstream = Upstream::start().await;
+    let store = Store::start(StoreKind::Embedded);
+    let mut launch = Launch::new(&store, Policy::payments(&upstream));
+    for (name, value) in variables {
+        launch = launch.env(name, value);
+    }
+    let gateway = launch.start().await;
+    make_unknown(&gateway, &upstream, KEY).await;
+    let identity = gateway.the_unknown_key().await;
+    let resolution = r#"{"outcome":"never-happened","by":"ana","note":"INC-1"}"#;
+    assert_eq!(gateway.resolve(&identity, resolution).await.status, 200);
+    gateway.ask_to_stop();
+    gateway.until_logged(expected).await;
+    gateway.log()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_filter_hides_the_only_copy_of_an_audit_line() {
+    for filter in ["warn", "off", "warn,oncegate_audit=off,oncegate_audit[{by}]=off"] {
+        let log = log_of_a_resolution(&[("RUST_LOG", filter)], "INC-1").await;
+        let lines: Vec<&str> = log.lines().filter(|line| line.contains(" INFO ")).collect();
+        assert!(matches!(lines[..], [line] if line.contains("INC-1")), "{filter}: {log}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn with_an_audit_file_the_filter_applies_to_audit_lines() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let path = directory.path().join("audit.jsonl").display().to_string();
+    for (filter, is_logged) in [("warn", false), ("warn,oncegate_audit=info", true)] {
+        // The last line of the log shows that no audit line is still on its way.
+        let filter = format!("{filter},oncegate_server::app=info");
+        let variables = [("RUST_LOG", filter.as_str()), ("ONCEGATE_ADMIN__AUDIT_LOG", &path)];
+        let log = log_of_a_resolution(&variables, "drained").await;
+        assert_eq!(log.contains("INC-1"), is_logged, "{filter}: {log}");
+    }
+}
+
 #[tokio::test]
 async fn an_unwritable_audit_log_fails_the_start() {
     let upstream = Upstream::start().await;

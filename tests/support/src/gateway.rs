@@ -43,6 +43,8 @@ pub struct Launch {
     config: Option<PathBuf>,
     working_directory: Option<PathBuf>,
     obeys_permissions: bool,
+    /// The soft and the hard limit.
+    open_files: Option<(usize, usize)>,
     /// A socket to listen on, as a service manager hands it over.
     socket: Option<OwnedFd>,
     /// More of its command line.
@@ -70,6 +72,7 @@ impl Launch {
             config: None,
             working_directory: None,
             obeys_permissions: false,
+            open_files: None,
             socket: None,
             arguments: Vec::new(),
             patience: PATIENCE,
@@ -133,6 +136,12 @@ impl Launch {
         self
     }
 
+    /// Starts it with these limits of open files.
+    pub fn open_files(mut self, soft: usize, hard: usize) -> Self {
+        self.open_files = Some((soft, hard));
+        self
+    }
+
     /// The whole document: what the harness adds, and the policy.
     pub fn document(&self) -> String {
         document(&self.settings, &self.namespace, &self.policy)
@@ -190,6 +199,9 @@ impl Launch {
             command
                 .args(["--bounding-set=-dac_override", "--inh-caps=-dac_override", "--"])
                 .arg(&program);
+        } else if let Some((soft, hard)) = self.open_files {
+            command = Command::new("prlimit");
+            command.arg(format!("--nofile={soft}:{hard}")).arg(&program);
         }
         command.args(["serve", "--config"]).arg(&config).args(self.arguments);
         command.envs(cache).envs(self.environment);

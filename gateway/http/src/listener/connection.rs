@@ -23,7 +23,7 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
-use super::idle::{CLOSE_TIMEOUT, IDLE_TIMEOUT_UNDER_PRESSURE, SHUTDOWN_GRACE};
+use super::idle::{CLOSE_TIMEOUT, IDLE_TIMEOUT_UNDER_PRESSURE, SHED_HTTP2_AFTER, SHUTDOWN_GRACE};
 use super::limiter::{ConnectionPermit, Pressure};
 use super::observer::RefusalObserver;
 use super::refusal::HeadLimits;
@@ -220,7 +220,11 @@ impl Server {
             async move { client.handle(request).await }
         };
         let connection = http2::serve(stream, &self.limits, &close, handler);
-        let idle_after = self.limits.idle.min(IDLE_TIMEOUT_UNDER_PRESSURE);
+        let first_check = match self.limits.sheds_idle {
+            true => SHED_HTTP2_AFTER,
+            false => IDLE_TIMEOUT_UNDER_PRESSURE,
+        };
+        let idle_after = self.limits.idle.min(first_check);
         self.drive(connection, |_| close.notify_one(), client, idle_after).await
     }
 

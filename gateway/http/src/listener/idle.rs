@@ -4,7 +4,8 @@
 //!   for the next request, or for the idle timeout.
 //! - HTTP/2: [`Server::drive`] sends GOAWAY at the idle timeout.
 //!
-//! [`ClientConnection::next_idle_check`] applies the setting `idle_timeout` for both. Idle
+//! [`ClientConnection::next_idle_check`] applies the setting `idle_timeout` for both. Both also
+//! close early if the listener sheds them, because it is short of open files. Idle
 //! connections to upstreams are closed in `upstream/endpoint.rs`.
 
 use std::future::{Future, poll_fn};
@@ -20,6 +21,8 @@ use super::state::{BUSY_RECHECK, ConnectionState};
 
 /// The idle timeout, at most, while `Pressure` is high: new clients need the permits.
 pub(super) const IDLE_TIMEOUT_UNDER_PRESSURE: Duration = Duration::from_secs(60);
+/// How long an HTTP/2 connection is idle before a listener that is short of open files may shed it.
+pub(super) const SHED_HTTP2_AFTER: Duration = Duration::from_secs(1);
 /// At shutdown, how long an idle connection waits for a request that may be in transit.
 pub(super) const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 /// How long a connection with no running request may take to close.
@@ -35,6 +38,8 @@ enum Event {
     Shutdown,
     /// The idle timer has fired, and no request is running.
     IdleTimer,
+    /// The listener needs the room of this HTTP/2 connection, which was idle at the last check.
+    Shed,
 }
 
 impl ClientConnection {
@@ -52,7 +57,7 @@ impl ClientConnection {
 
 impl Server {
     /// Waits until a parked connection is readable. Returns `false` if it must be closed instead,
-    /// because of the idle timeout or a shutdown.
+    /// because of the idle timeout, a shortage of files, or a shutdown.
     pub(super) async fn wait_while_parked(
         &self,
         tcp: &TcpStream,
@@ -68,6 +73,7 @@ impl Server {
             biased;
             _ = tcp.readable() => true,
             () = idle => false,
+            () = client.pressure.shed() => false,
             () = self.stop.cancelled() => {
                 timeout(SHUTDOWN_GRACE, tcp.readable()).await.is_ok()
             }
@@ -96,6 +102,8 @@ impl Server {
         let stop = self.stop.child_token();
         let is_http2 = *protocol == ClientProtocol::Http2;
         let (mut stopping, mut closing) = (false, false);
+        // Only then does it wait to be shed, because each poll of that future takes a shared lock.
+        let mut was_idle = false;
         loop {
             let event = tokio::select! {
                 biased;
@@ -106,6 +114,7 @@ impl Server {
                 }
                 () = stop.cancelled(), if !stopping => Event::Shutdown,
                 () = idle_timer(state, idle.as_mut()) => Event::IdleTimer,
+                () = client.pressure.shed(), if was_idle && !closing => Event::Shed,
             };
             match event {
                 Event::TooManyResets => {
@@ -127,15 +136,25 @@ impl Server {
                         idle.as_mut().reset(Instant::now() + idle_after);
                     }
                 }
+                Event::Shed => {
+                    was_idle = false;
+                    match state.next_idle_check(idle_after) {
+                        Some(next_check) => idle.as_mut().reset(next_check),
+                        None => state.close_requested.notify_one(),
+                    }
+                }
                 Event::IdleTimer => match state.next_idle_check(idle_after) {
-                    Some(next_check) => idle.as_mut().reset(next_check),
+                    Some(next_check) => {
+                        was_idle = false;
+                        idle.as_mut().reset(next_check);
+                    }
                     None if closing => return Ok(()),
                     None => {
                         let may_stay = is_http2 && !stopping;
                         let next_check = may_stay.then(|| client.next_idle_check()).flatten();
                         match protocol {
                             ClientProtocol::Http1 => state.request_park(),
-                            ClientProtocol::Http2 if next_check.is_some() => {}
+                            ClientProtocol::Http2 if next_check.is_some() => was_idle = true,
                             ClientProtocol::Http2 => state.close_requested.notify_one(),
                         }
                         idle.as_mut()

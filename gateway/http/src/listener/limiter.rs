@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use prometheus_client::metrics::gauge::Gauge;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 #[derive(Debug)]
 pub(super) struct ConnectionLimiter {
@@ -14,6 +14,8 @@ pub(super) struct ConnectionLimiter {
     free: Arc<Semaphore>,
     per_network: Mutex<HashMap<IpAddr, usize>>,
     open: Gauge,
+    /// Idle connections wait here, so the one that has been idle longest is woken first.
+    shedding: Notify,
 }
 
 /// Counts one connection until it is dropped with the socket.
@@ -27,7 +29,13 @@ pub(super) struct ConnectionPermit {
 impl ConnectionLimiter {
     pub(super) fn new(connections: usize, open: Gauge) -> Arc<Self> {
         let free = Arc::new(Semaphore::new(connections));
-        Arc::new(Self { total: connections, free, per_network: Mutex::default(), open })
+        Arc::new(Self {
+            total: connections,
+            free,
+            per_network: Mutex::default(),
+            open,
+            shedding: Notify::new(),
+        })
     }
 
     /// Waits until the total limit allows one more connection.
@@ -38,6 +46,11 @@ impl ConnectionLimiter {
 
     pub(super) fn try_acquire(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.free).try_acquire_owned().ok()
+    }
+
+    /// Asks one idle connection to close. If none is idle, the next one that becomes idle closes.
+    pub(super) fn shed_one(&self) {
+        self.shedding.notify_one();
     }
 
     /// Turns a slot into the permit of an accepted connection.
@@ -73,6 +86,11 @@ pub(super) struct Pressure {
 impl Pressure {
     pub(super) fn new(permit: &ConnectionPermit, network: IpAddr, limit: usize) -> Self {
         Self { limiter: Arc::clone(&permit.limiter), network, limit }
+    }
+
+    /// Waits until the listener asks this connection to close. Only an idle connection may call it.
+    pub(super) async fn shed(&self) {
+        self.limiter.shedding.notified().await;
     }
 
     /// Whether three quarters of either limit are used: the total, or this network's.

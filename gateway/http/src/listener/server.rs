@@ -31,6 +31,8 @@ pub struct Limits {
     pub(super) head: HeadLimits,
     /// Open connections; more wait in the accept queue.
     pub(super) connections: usize,
+    /// Whether an idle connection is closed when `connections` are open, instead of making new clients wait.
+    pub(crate) sheds_idle: bool,
     pub(super) connections_per_address: usize,
     /// Requests on one connection.
     pub(super) requests: u64,
@@ -56,6 +58,7 @@ impl From<&Listener> for Limits {
                 bytes: listener.max_header_size,
             },
             connections: listener.max_connections,
+            sheds_idle: false,
             connections_per_address: listener.max_connections_per_address,
             requests: listener.max_requests as u64,
             streams: u32::try_from(listener.max_streams).unwrap_or(u32::MAX),
@@ -78,6 +81,7 @@ impl Limits {
             write: MINUTE,
             head: HeadLimits { target: 8 << 10, lines: 64, bytes: 32 << 10 },
             connections: 256,
+            sheds_idle: false,
             connections_per_address: 256,
             requests: u64::MAX,
             streams: 100,

@@ -33,6 +33,7 @@ use super::head::RESPONSE_HEADERS_MAX;
 use super::http2::Http2;
 use super::sender::Sender;
 use super::socket::{ObservedStream, Socket};
+use super::socket_limit::SocketPermit;
 use crate::errors::{chain, sources};
 
 /// The idle time before TCP keepalive probes begin.
@@ -61,9 +62,20 @@ pub(super) struct ConnectError {
     pub(super) why: Unreachable,
     /// For the log.
     pub(super) cause: String,
+    /// The gateway is short of open files, so the failure says nothing about the endpoint.
+    pub(super) is_local: bool,
 }
 
 impl ConnectError {
+    pub(super) fn new(why: Unreachable, cause: String) -> Self {
+        Self { why, cause, is_local: false }
+    }
+
+    fn no_free_file() -> Self {
+        let cause = "the gateway's limit of open files allows no more connections to upstreams";
+        Self { why: Unreachable::NoConnection, cause: cause.to_owned(), is_local: true }
+    }
+
     fn of(error: &(dyn std::error::Error + 'static)) -> Self {
         let io_errors = || {
             let all = std::iter::once(error).chain(sources(error));
@@ -78,7 +90,7 @@ impl ConnectError {
         } else {
             Unreachable::NoConnection
         };
-        Self { why, cause: chain(error) }
+        Self::new(why, chain(error))
     }
 }
 
@@ -148,10 +160,11 @@ impl Connector {
         if let Some(dial) = &self.dial {
             return Ok((Box::new(dial().map_err(|error| ConnectError::of(&error))?), None));
         }
+        let permit = SocketPermit::try_acquire().ok_or_else(ConnectError::no_free_file)?;
         let socket = self.sockets.clone().call(self.socket.clone()).await;
         let socket = socket.map_err(|error| ConnectError::of(&error))?.into_inner();
         let delivery = Arc::new(Delivery::default());
-        let socket = Socket::new(socket, Arc::clone(&delivery));
+        let socket = Socket::new(socket, Arc::clone(&delivery), permit);
         let shared_delivery = Some(Arc::clone(&delivery));
         let is_http1 = self.protocol == Protocol::Http1;
         let Some((connector, name)) = &self.tls else {
@@ -164,7 +177,7 @@ impl Connector {
         let stream = stream.map_err(|error| ConnectError::of(&error))?;
         if self.protocol == Protocol::Http2 && stream.get_ref().1.alpn_protocol() != Some(b"h2") {
             let cause = "it does not speak HTTP/2, which `protocol` asks for".to_owned();
-            return Err(ConnectError { why: Unreachable::NoConnection, cause });
+            return Err(ConnectError::new(Unreachable::NoConnection, cause));
         }
         Ok((Box::new(ObservedStream::new(stream, delivery, is_http1)), shared_delivery))
     }
@@ -291,7 +304,7 @@ mod tests {
         let found = vec![SocketAddr::from(([10, 96, 3, 4], 0))];
         let name = "payments.prod.svc.cluster.local";
         let refused = reachable(name, found, &[]).expect_err("a private address");
-        let ConnectError { why, cause } = ConnectError::of(&refused);
+        let ConnectError { why, cause, .. } = ConnectError::of(&refused);
         assert_eq!(why, Unreachable::NotAllowed, "{cause}");
         assert!(cause.contains("10.96.3.4") && cause.contains("`allow_addresses`"), "{cause}");
     }

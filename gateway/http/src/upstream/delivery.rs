@@ -303,6 +303,7 @@ mod tests {
 
     use super::super::socket::Socket;
     use super::*;
+    use crate::upstream::socket_limit::SocketPermit;
 
     #[test]
     fn a_proof_needs_fin_rst_and_no_acknowledged_byte() {
@@ -350,7 +351,8 @@ mod tests {
         });
         let delivery = Arc::new(Delivery::default());
         let stream = TcpStream::connect(address).await.expect("connected");
-        let mut socket = Socket::new(stream, Arc::clone(&delivery));
+        let permit = SocketPermit::try_acquire().expect("no limit");
+        let mut socket = Socket::new(stream, Arc::clone(&delivery), permit);
         socket.write_all(b"first").await.expect("written");
         socket.read_exact(&mut [0; 6]).await.expect("the answer");
         let watch = delivery.watch();
@@ -374,7 +376,8 @@ mod tests {
         let delivery = Arc::new(Delivery::default());
         let stream = TcpStream::connect(listener.local_addr().expect("an address")).await;
         drop(listener.accept().expect("a connection"));
-        let mut socket = Socket::new(stream.expect("connected"), Arc::clone(&delivery));
+        let permit = SocketPermit::try_acquire().expect("no limit");
+        let mut socket = Socket::new(stream.expect("connected"), Arc::clone(&delivery), permit);
         let watch = delivery.watch();
         socket.write_all(b"first").await.expect("taken");
         while let Ok(1..) = socket.read(&mut [0; 10]).await {}

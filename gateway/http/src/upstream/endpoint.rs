@@ -29,6 +29,7 @@ use super::outgoing::OutgoingRequest;
 use super::payload::{Arrival, SendError};
 use super::raw_body::RawBody;
 use super::sender::Sender;
+use super::socket_limit;
 use crate::peer::Peer;
 
 /// The shortest interval between two sweeps for idle connections. An expired connection is not used
@@ -215,7 +216,7 @@ impl Endpoint {
                 0 => format!("{} has reached its limit of concurrent requests", self.config),
                 _ => format!("no connection to {} in time", self.config),
             };
-            Err(ConnectError { why: Unreachable::ConnectTimeout, cause })
+            Err(ConnectError::new(Unreachable::ConnectTimeout, cause))
         })
     }
 
@@ -271,7 +272,7 @@ impl Endpoint {
     ///
     /// - One that this client has authenticated.
     /// - The most recently used one of this runtime, so that surplus connections become idle.
-    /// - One of another runtime, but only if a new connection would exceed `max_requests`. The
+    /// - One of another runtime, but only if a new connection would exceed a limit. The
     ///   upstream may not serve more connections than that.
     fn check_out(&self, client: Option<&Arc<Peer>>, fresh: bool) -> Option<Connection> {
         if fresh {
@@ -286,7 +287,10 @@ impl Endpoint {
         let find_usable = |wanted: &dyn Fn(&Connection) -> bool| {
             pool.connections.iter().rposition(|pooled| wanted(pooled) && is_usable(pooled))
         };
-        let is_full = || self.requests() + pool.connections.len() > self.max_requests;
+        let is_full = || {
+            self.requests() + pool.connections.len() > self.max_requests
+                || socket_limit::is_reached()
+        };
         let own =
             pool.has_owned.then(|| find_usable(&|pooled| pooled.belongs_to(client))).flatten();
         let index = own

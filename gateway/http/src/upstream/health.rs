@@ -10,6 +10,7 @@ use tokio::time::{sleep, timeout};
 
 use super::endpoint::Endpoint;
 use super::payload::{Payload, SendError};
+use super::socket_limit;
 
 /// This many consecutive results change an endpoint's health.
 const CHECKS_TO_CHANGE: usize = 2;
@@ -23,6 +24,12 @@ pub(super) fn start_checks(endpoint: &Arc<Endpoint>, check: HealthCheck) {
             let Some(endpoint) = endpoint.upgrade() else { return };
             let result = timeout(check.timeout, check_once(&endpoint, &check.path)).await;
             let result = result.unwrap_or_else(|_elapsed| Err("no response in time".to_owned()));
+            // A check that may have found no free file says nothing about the endpoint.
+            if result.is_err() && socket_limit::is_reached() {
+                drop(endpoint);
+                sleep(check.interval).await;
+                continue;
+            }
             let health = &endpoint.health;
             contradictions =
                 if result.is_ok() == health.is_healthy() { 0 } else { contradictions + 1 };

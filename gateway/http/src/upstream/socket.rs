@@ -15,6 +15,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 use super::delivery::{Delivery, StreamEnd};
+use super::socket_limit::SocketPermit;
 use super::status_line::normalize;
 
 /// The most bytes of one read. hyper doubles a connection's buffer whenever a read fills it, up to 408 KiB,
@@ -31,16 +32,18 @@ pub(super) struct Socket {
     /// Whether writes are discarded; see [`Delivery::forbids_writes`]. It is never reset, so that
     /// the bytes that the upstream gets have no gap.
     is_muted: bool,
+    _permit: SocketPermit,
 }
 
 impl Socket {
-    pub(super) fn new(stream: TcpStream, delivery: Arc<Delivery>) -> Self {
+    pub(super) fn new(stream: TcpStream, delivery: Arc<Delivery>, permit: SocketPermit) -> Self {
         Self {
             stream: Some(stream),
             delivery,
             end: StreamEnd::Unread,
             broken: None,
             is_muted: false,
+            _permit: permit,
         }
     }
 

@@ -17,6 +17,7 @@ use oncegate_store::internal::{StoreWarning, WarningKind};
 
 use super::certificates::state_of;
 use crate::base::clock::format_timestamp;
+use crate::base::open_files::RAISE_THE_LIMIT;
 use crate::exchange::gateway::Gateway;
 use crate::fleet::membership::member_list::MemberState;
 use crate::fleet::unknown::totals::{Operations, Totals, enforced};
@@ -37,6 +38,7 @@ type ProblemSource = fn(&Gateway, &Generation) -> Vec<CurrentProblem>;
 const SOURCES: &[ProblemSource] = &[
     store,
     refusals,
+    open_files,
     plugins,
     certificates,
     clock,
@@ -100,7 +102,17 @@ fn store(gateway: &Gateway, _: &Generation) -> Vec<CurrentProblem> {
 }
 
 fn refusals(gateway: &Gateway, _: &Generation) -> Vec<CurrentProblem> {
-    Vec::from_iter(gateway.refusal_watch.problem(&gateway.metrics))
+    let is_short_of_files = gateway.file_shortage.is_some();
+    Vec::from_iter(gateway.refusal_watch.problem(&gateway.metrics, is_short_of_files))
+}
+
+fn open_files(gateway: &Gateway, _: &Generation) -> Vec<CurrentProblem> {
+    let shortage = gateway.file_shortage.as_ref();
+    Vec::from_iter(
+        shortage.map(|evidence| {
+            CurrentProblem::new(Warning, "open-files-low", evidence, RAISE_THE_LIMIT)
+        }),
+    )
 }
 
 fn plugins(gateway: &Gateway, generation: &Generation) -> Vec<CurrentProblem> {

@@ -26,7 +26,7 @@ static COUNT: OnceLock<usize> = OnceLock::new();
 /// process; the drain waits for their tasks.
 pub(crate) fn start(settings: &Settings) -> io::Result<Vec<Handle>> {
     let Settings { listener, overload, plugin_limits, .. } = settings;
-    let threads = *COUNT.get_or_init(|| listener.threads.unwrap_or_else(available));
+    let threads = count_for(settings);
     let size = |bytes| tracing::field::display(Size(bytes).spelled());
     tracing::info!(
         cpu_limit = ControlGroup::of_process().millicores.map(|limit| limit as f64 / 1000.0),
@@ -49,6 +49,11 @@ pub(crate) fn start(settings: &Settings) -> io::Result<Vec<Handle>> {
         );
     }
     (0..threads).map(spawn_runtime).collect()
+}
+
+/// The number of runtimes that [`start`] starts.
+pub(crate) fn count_for(settings: &Settings) -> usize {
+    *COUNT.get_or_init(|| settings.listener.threads.unwrap_or_else(available))
 }
 
 /// The number of runtimes.

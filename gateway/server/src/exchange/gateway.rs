@@ -107,6 +107,8 @@ pub(crate) struct Gateway {
     pub(crate) store_place: String,
     /// Why the records of earlier starts may be in another store.
     pub(crate) store_warning: Option<String>,
+    /// Why fewer clients are served than `listener.max_connections` allows.
+    pub(crate) file_shortage: Option<String>,
     /// Part of every identity, so that separate installations can share a store.
     pub(crate) namespace: String,
     pub(crate) overload: Overload,
@@ -192,6 +194,7 @@ impl Gateway {
             tls: ArcSwapOption::empty(),
             store_place: address.place(),
             store_warning: None,
+            file_shortage: None,
             overload: Overload::new(&settings.overload),
             answer_pool: BlockingPool::default(),
             body_timeouts: BodyTimeouts {

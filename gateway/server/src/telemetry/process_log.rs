@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::io;
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use oncegate_config::terminal::print_stderr;
@@ -14,6 +15,7 @@ use super::log_queue::LogQueue;
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 
 static QUEUE: OnceLock<LogQueue> = OnceLock::new();
+static KEEPS_AUDIT_LINES: AtomicBool = AtomicBool::new(false);
 
 /// Starts the queue. Call it before anything is logged.
 pub fn start() -> io::Result<()> {
@@ -34,6 +36,16 @@ pub fn push_audit(line: &[u8]) {
     if let Some(queue) = QUEUE.get() {
         queue.push_required(line.to_vec());
     }
+}
+
+/// From now on, `RUST_LOG` does not apply to audit lines. Call it if this log has their only copy.
+pub(crate) fn keep_audit_lines() {
+    KEEPS_AUDIT_LINES.store(true, Ordering::Relaxed);
+}
+
+/// Whether audit lines must pass every filter.
+pub fn keeps_audit_lines() -> bool {
+    KEEPS_AUDIT_LINES.load(Ordering::Relaxed)
 }
 
 /// Whether this process logs through the queue.

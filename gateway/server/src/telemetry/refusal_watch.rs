@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 
 use super::decision::Decision;
 use super::metrics::{Metrics, Requests};
+use crate::base::open_files::RAISE_THE_LIMIT;
 use crate::base::outcome::Outcome;
 
 pub(crate) const SAMPLE_EVERY: Duration = Duration::from_secs(5);
@@ -115,7 +116,11 @@ impl RefusalWatch {
         samples.push_back(self.read(metrics));
     }
 
-    pub(crate) fn problem(&self, metrics: &Metrics) -> Option<CurrentProblem> {
+    pub(crate) fn problem(
+        &self,
+        metrics: &Metrics,
+        is_short_of_files: bool,
+    ) -> Option<CurrentProblem> {
         let samples = self.samples.lock();
         let (before, now) = (samples.front()?, self.read(metrics));
         let mut found = Vec::from_iter(refused_requests(before, &now));
@@ -132,7 +137,10 @@ impl RefusalWatch {
                     "All {} connections are in use, so new clients must wait.",
                     self.connections_max
                 ),
-                "Add gateways, or raise `listener.max_connections` and restart.",
+                match is_short_of_files {
+                    true => RAISE_THE_LIMIT,
+                    false => "Add gateways, or raise `listener.max_connections` and restart.",
+                },
             ));
         }
         if found.is_empty() {
@@ -196,10 +204,10 @@ mod tests {
         let (watch, metrics) = (RefusalWatch::new(5), Metrics::new());
         (0..REFUSALS_MIN).for_each(|_| watch.proxy_refused());
         for _ in 0..SAMPLES_MAX {
-            assert!(watch.problem(&metrics).is_some());
+            assert!(watch.problem(&metrics, false).is_some());
             watch.sample(&metrics);
         }
-        assert!(watch.problem(&metrics).is_none());
+        assert!(watch.problem(&metrics, false).is_none());
     }
 
     #[test]
@@ -207,11 +215,11 @@ mod tests {
         let (watch, metrics) = (RefusalWatch::new(5), Metrics::new());
         metrics.connections().open.set(5);
         for _ in 0..FULL_SAMPLES_MIN {
-            assert!(watch.problem(&metrics).is_none());
+            assert!(watch.problem(&metrics, false).is_none());
             watch.sample(&metrics);
         }
-        assert!(watch.problem(&metrics).is_some());
+        assert!(watch.problem(&metrics, false).is_some());
         metrics.connections().open.set(4);
-        assert!(watch.problem(&metrics).is_none());
+        assert!(watch.problem(&metrics, false).is_none());
     }
 }
