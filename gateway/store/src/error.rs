@@ -52,6 +52,13 @@ impl Error {
         Self::new(ErrorKind::Misconfigured, Certainty::NotApplied, message)
     }
 
+    /// The cursor of a listing is from before a change of the servers.
+    pub(crate) fn outdated_cursor() -> Self {
+        let message = "Redis has restarted, failed over or moved slots since the listing began, so it \
+                       would skip records. Start again from the beginning";
+        Self::new(ErrorKind::Misconfigured, Certainty::NotApplied, message)
+    }
+
     /// An error with a message for the operator.
     pub fn new(kind: ErrorKind, certainty: Certainty, message: impl Into<String>) -> Self {
         Self { kind, certainty, message: message.into(), source: None }

@@ -55,6 +55,7 @@ mod confirm_call;
 mod connect;
 mod denial;
 mod discovery;
+mod evictions;
 mod heartbeat;
 mod keep_alive;
 mod keyspace;
@@ -70,6 +71,7 @@ mod reply;
 mod router;
 mod scripts;
 mod second_primary;
+mod server_mark;
 mod slots;
 mod subscriber;
 mod target;
@@ -559,7 +561,9 @@ impl Store for RedisStore {
     }
 
     fn warnings(&self) -> Vec<StoreWarning> {
-        self.router.warnings()
+        let mut warnings = self.router.warnings();
+        warnings.extend(self.server.evictions.warning(self.server.requirements.allow_eviction));
+        warnings
     }
 
     fn close<'a>(&'a self) -> BoxFuture<'a, ()> {

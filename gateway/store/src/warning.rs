@@ -19,6 +19,11 @@ pub enum WarningKind {
     DefaultSetting,
     /// This process has created the store.
     NewStore,
+    /// The server has removed keys to make room, although the settings do not allow that.
+    Evicted {
+        /// How many it has removed since the store was opened.
+        keys: u64,
+    },
 }
 
 impl StoreWarning {

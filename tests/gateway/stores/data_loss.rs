@@ -1,4 +1,4 @@
-//! Heartbeats detect a Redis that was flushed or restored to an earlier state.
+//! The gateway notices a Redis that was flushed, was restored to an earlier state, or has evicted keys.
 
 use oncegate_test_support::gateway::Launch;
 use oncegate_test_support::redis::RedisCluster;
@@ -134,4 +134,38 @@ async fn the_heartbeat_count_survives_a_restart_and_resets_with_the_store() {
     assert!(first < second, "{first} {second}");
     store.cli(&["FLUSHALL"]);
     assert_eq!(beats().await, first);
+}
+
+/// Lets Redis evict all that it has, and then restores its settings. This takes less time than two checks are apart.
+fn evict_for_a_moment(store: &Store) {
+    store.cli(&["CONFIG", "SET", "maxmemory-policy", "allkeys-lru", "maxmemory", "1"]);
+    store.cli(&["CONFIG", "SET", "maxmemory", "0", "maxmemory-policy", "noeviction"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn evicted_keys_are_a_loss_and_with_allow_eviction_a_warning() {
+    let upstream = Upstream::start().await;
+    let store = Store::redis();
+    let strict = Gateway::start(&store, Policy::payments(&upstream)).await;
+    let lenient = Launch::new(&store, Policy::payments(&upstream))
+        .env("ONCEGATE_STORE__ALLOW_EVICTION", "true")
+        .start()
+        .await;
+    strict.send(payment(KEY)).await.is_fresh(201);
+    lenient.send(payment("other")).await.is_fresh(201);
+    evict_for_a_moment(&store);
+
+    let evicted = [("reason", "store-evicted")];
+    for (gateway, code, is_violation) in
+        [(&strict, "records-lost", true), (&lenient, "store-at-risk", false)]
+    {
+        let problem = until("the evictions to be reported", async || {
+            let problems = gateway.status().await["problems"].as_array()?.clone();
+            problems.into_iter().find(|problem| problem.to_string().contains("has evicted keys"))
+        })
+        .await;
+        assert_eq!(problem["code"], code, "{problem}");
+        let violations = gateway.metrics().await.sum("oncegate_violations_total", &evicted);
+        assert_eq!(violations > 0, is_violation, "{code}");
+    }
 }

@@ -94,7 +94,8 @@ fn store(gateway: &Gateway, _: &Generation) -> Vec<CurrentProblem> {
                 let advice = "That is normal at the first startup. If the gateway has served before, set `store.url` to its previous store, and restart.";
                 (Notice, ("store-new", advice))
             }
-            WarningKind::NewStore => continue,
+            // The history reports evictions, as `records-lost`.
+            WarningKind::NewStore | WarningKind::Evicted { .. } => continue,
         };
         all.push(CurrentProblem::new(severity, code, text, advice));
     }

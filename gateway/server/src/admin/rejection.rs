@@ -18,6 +18,8 @@ use crate::telemetry::audit::Author;
 
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
+const CURSOR_RULE: &str = "must be the `next` of an earlier response";
+
 /// An error response of the admin API.
 #[derive(Debug)]
 pub(crate) enum Rejection {
@@ -83,7 +85,7 @@ pub(super) fn failed(error: Error) -> Rejection {
 /// As [`failed`], for a list. The store may have refused a cursor that the client sent.
 pub(super) fn list_failed(error: Error, is_clients_cursor: bool) -> Rejection {
     match is_clients_cursor && error.kind() == ErrorKind::Misconfigured {
-        true => Rejection::invalid_cursor(),
+        true => Rejection::field("from", format!("{CURSOR_RULE}: {error}")),
         false => failed(error),
     }
 }
@@ -94,7 +96,7 @@ impl Rejection {
     }
 
     pub(super) fn invalid_cursor() -> Self {
-        Self::field("from", "must be the `next` of an earlier response")
+        Self::field("from", CURSOR_RULE)
     }
 
     /// Logs that the audit log cannot be written.

@@ -23,6 +23,8 @@ use crate::telemetry::refusal_watch::SAMPLE_EVERY;
 
 /// The timeout of each step of the shutdown after the drain, such as the last writes to the store.
 pub(super) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
+/// The store counts evictions by itself, so looking at its count costs no call.
+const EVICTIONS_EVERY: Duration = Duration::from_secs(1);
 
 /// Call it before the first request. Returns the samples for the console.
 pub(super) async fn start(
@@ -43,6 +45,10 @@ pub(super) async fn start(
     periodic::spawn(&gateway.drained, gateway, SAMPLE_EVERY, |gateway| {
         gateway.refusal_watch.sample(&gateway.metrics);
         std::future::ready(SAMPLE_EVERY)
+    });
+    periodic::spawn(&gateway.drained, gateway, EVICTIONS_EVERY, |gateway| async move {
+        gateway.fleet.history.check_evictions().await;
+        EVICTIONS_EVERY
     });
     sample_activity(Arc::clone(gateway), &gateway.drained)
 }

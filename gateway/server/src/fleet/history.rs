@@ -16,12 +16,13 @@ pub(crate) mod writer;
 
 use std::collections::HashSet;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use arc_swap::ArcSwap;
 use oncegate_config::error::{Problem, Problems};
+use oncegate_store::internal::WarningKind;
 use oncegate_store::{BACKUP_MEMO, Error, ScanFilter};
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -38,6 +39,7 @@ use crate::rules::change::stored::{StoredRules, secrets_of};
 use crate::rules::change::{self, ChangeReview, KeyHistory, overlap_command, service};
 use crate::rules::epoch::format_time;
 use crate::rules::generation::Generation;
+use crate::telemetry::metrics::Violation;
 
 const NOTICES_MAX: usize = 16;
 const OTHER_SECRET_WARNING: &str = "another gateway on this store has another `secrets.fingerprint`: a retry that \
@@ -72,6 +74,8 @@ pub(crate) struct History {
     pub(crate) tenants: TenantHistory,
     /// Warnings for `/status`.
     notices: parking_lot::Mutex<Vec<String>>,
+    /// How many evicted keys have been reported.
+    evictions_reported: AtomicU64,
     /// What the start has found that may be a loss. It is no warning, because a first start finds the same.
     at_start: OnceLock<String>,
     /// Whether the start was reviewed against the history. Nothing is written before that, or the
@@ -97,6 +101,7 @@ impl History {
             removed_guards: ArcSwap::default(),
             tenants: TenantHistory::default(),
             notices,
+            evictions_reported: AtomicU64::new(0),
             at_start: OnceLock::new(),
             compared,
             former_secret_serves,
@@ -378,6 +383,21 @@ impl History {
         let earlier =
             earlier.map(|history| format_time(clock::from_seconds(history.latest().min(latest))));
         let (violation, what) = describe_loss(&losses, whole, earlier.as_deref());
+        self.report(violation, what).await;
+    }
+
+    /// Reports the keys that the store has evicted since the last call.
+    pub(crate) async fn check_evictions(&self) {
+        for warning in self.handle.store.warnings() {
+            if let WarningKind::Evicted { keys } = warning.kind
+                && self.evictions_reported.swap(keys, Ordering::Relaxed) < keys
+            {
+                self.report(Violation::StoreEvicted, warning.text).await;
+            }
+        }
+    }
+
+    async fn report(&self, violation: Violation, what: String) {
         self.handle.metrics.violation(violation);
         tracing::error!("{what}. What to do: OncegateStoreForgot in docs/operations/runbook.md");
         self.notice(what);

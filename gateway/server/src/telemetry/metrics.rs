@@ -65,10 +65,12 @@ pub(crate) enum Violation {
     StoreEmptied,
     /// The store has lost its latest writes.
     StoreWentBack,
+    /// Redis has evicted keys.
+    StoreEvicted,
 }
 
 impl Violation {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 9] = [
         Self::Restored,
         Self::Reasserted,
         Self::Superseded,
@@ -77,6 +79,7 @@ impl Violation {
         Self::LeaseRanOut,
         Self::StoreEmptied,
         Self::StoreWentBack,
+        Self::StoreEvicted,
     ];
 
     /// The metric label.
@@ -90,6 +93,7 @@ impl Violation {
             Self::LeaseRanOut => "lease-ran-out",
             Self::StoreEmptied => "store-emptied",
             Self::StoreWentBack => "store-went-back",
+            Self::StoreEvicted => "store-evicted",
         }
     }
 }

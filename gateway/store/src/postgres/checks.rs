@@ -180,7 +180,7 @@ impl Facts {
             self.has_standbys && !self.is_synchronous() && !requirements.durable,
             "PostgreSQL has only asynchronous standbys: a failover forgets the latest reservations, and their \
              operations can run twice; set synchronous_standby_names and synchronous_commit = on (or \
-             store.durable, if a failover never goes to these standbys)",
+             store.durable, for a managed service that loses no commit)",
         );
         warn(
             was_synchronous

@@ -64,11 +64,20 @@ pub(super) fn check(
     Ok(warnings)
 }
 
-/// What tells a primary's process from any other. `None` for a replica, or if the server does not say.
+/// What tells the server's process from any other. `None` if the server does not say.
+pub(super) fn run_id(info: &str) -> Option<String> {
+    let id = Info::parse(info).get("run_id");
+    (!id.is_empty()).then(|| id.to_owned())
+}
+
+/// The same, but `None` for a replica.
 pub(super) fn primary_run_id(info: &str) -> Option<String> {
-    let info = Info::parse(info);
-    let id = info.get("run_id");
-    (primary(&info).is_ok() && !id.is_empty()).then(|| id.to_owned())
+    run_id(info).filter(|_| primary(&Info::parse(info)).is_ok())
+}
+
+/// The [`run_id`] of the server's process, and how many keys that process has evicted.
+pub(super) fn evicted_keys(info: &str) -> Option<(String, u64)> {
+    Some((run_id(info)?, Info::parse(info).get("evicted_keys").parse().ok()?))
 }
 
 struct Info<'a>(HashMap<&'a str, &'a str>);
@@ -233,7 +242,7 @@ fn unawaited_replicas(info: &Info<'_>, requirements: &Requirements) -> Option<St
     (has_replicas && requirements.wait_replicas == 0 && !is_durable).then(|| {
         "Redis has only asynchronous replicas: a failover forgets the latest reservations, and their \
          operations can run twice; set store.wait_replicas, and min-replicas-to-write in Redis (or \
-         store.durable, if a failover never goes to these replicas)"
+         store.durable, for a managed service that loses no acknowledged write)"
             .to_owned()
     })
 }

@@ -7,6 +7,8 @@
 //! A part can end in the middle of a step. Its cursor then carries the step's unread identities. The
 //! next part cannot just repeat the step, because the range that a `SCAN` covers changes whenever keys
 //! are added or removed.
+//!
+//! A cursor is valid only for the processes that have made it. So it also carries a [`ServerMark`].
 
 use std::collections::HashSet;
 
@@ -15,6 +17,7 @@ use oncegate_core::{Identity, Record, hex, unhex};
 
 use super::reply::classify;
 use super::router::NodeConnection;
+use super::server_mark::ServerMark;
 use super::{RedisStore, discard};
 use crate::listing::{Bounds, Listing};
 use crate::record::StoredRecord;
@@ -37,6 +40,8 @@ struct ListCursor {
     server: usize,
     /// From `SCAN`.
     cursor: u64,
+    /// `None` in a cursor of an earlier release, or if Redis gives no mark.
+    mark: Option<ServerMark>,
     /// Records that `SCAN` has returned before this cursor, and that have not been read yet.
     unread: Vec<Identity>,
 }
@@ -48,18 +53,24 @@ impl ListCursor {
         let mut parts = text.split('-');
         let (server, cursor) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
         // Up to 0.6.0, this field has the last record of an unfinished step. Such a step is read again.
-        parts.next().filter(|last| last.is_empty() || identity(last).is_some())?;
-        Some(Self { server, cursor, unread: parts.map(identity).collect::<Option<_>>()? })
+        let mark = parts.next().filter(|field| field.is_empty() || identity(field).is_some())?;
+        Some(Self {
+            server,
+            cursor,
+            mark: ServerMark::parse(mark),
+            unread: parts.map(identity).collect::<Option<_>>()?,
+        })
     }
 
     fn text(&self) -> String {
-        let position = format!("{}-{}-", self.server, self.cursor);
+        let mark = self.mark.map(ServerMark::text).unwrap_or_default();
+        let position = format!("{}-{}-{mark}", self.server, self.cursor);
         self.unread.iter().fold(position, |text, id| text + "-" + &hex(&id.0))
     }
 
     /// The position after a `SCAN` step that returned these records and the cursor `next`.
     fn advance(&self, next: u64, unread: Vec<Identity>) -> Self {
-        Self { server: self.server + usize::from(next == 0), cursor: next, unread }
+        Self { server: self.server + usize::from(next == 0), cursor: next, mark: self.mark, unread }
     }
 }
 
@@ -79,6 +90,9 @@ impl RedisStore {
         // `SCAN` may return a name twice, and two nodes may return it during a migration.
         let mut known = HashSet::new();
         let connections = self.router.all_primaries()?;
+        if position.mark.is_none() {
+            position.mark = ServerMark::of(&self.router, &connections).await?;
+        }
         let (mut count, mut has_advanced) = (SCAN_STEP, false);
         loop {
             let room = bounds.limit - records.len();
@@ -100,6 +114,11 @@ impl RedisStore {
                 (position, has_advanced) = (position.advance(next, ids), true);
                 count = (count * 2).min(SCAN_STEP);
             }
+        }
+        // After the steps, so that a change during this part is noticed too.
+        let mark = ServerMark::of(&self.router, &connections).await?;
+        if position.mark.zip(mark).is_some_and(|(at_first, now)| at_first != now) {
+            return Err(Error::outdated_cursor());
         }
         let has_more = position.server < connections.len() || !position.unread.is_empty();
         Ok(Listing { records, next: has_more.then(|| position.text()) })
@@ -187,7 +206,10 @@ mod tests {
     #[test]
     fn a_cursor_round_trips() {
         let unread = vec![Identity([0xab; 32]), Identity([1; 32])];
-        for position in [ListCursor::default(), ListCursor { server: 2, cursor: u64::MAX, unread }]
+        let mark = ServerMark::parse(&format!("{}{}", "00".repeat(8), "7f".repeat(24)));
+        assert!(mark.is_some());
+        for position in
+            [ListCursor::default(), ListCursor { server: 2, cursor: u64::MAX, mark, unread }]
         {
             assert_eq!(ListCursor::parse(&position.text()), Some(position));
         }
@@ -199,6 +221,9 @@ mod tests {
     #[test]
     fn the_cursor_of_an_earlier_release_repeats_its_step() {
         let position = ListCursor::parse(&format!("1-2-{}", "ab".repeat(32)));
-        assert_eq!(position, Some(ListCursor { server: 1, cursor: 2, unread: Vec::new() }));
+        assert_eq!(
+            position,
+            Some(ListCursor { server: 1, cursor: 2, mark: None, unread: Vec::new() })
+        );
     }
 }

@@ -30,6 +30,7 @@ use super::call::Command;
 use super::checks::{ServerConfig, check};
 use super::connect::{Driver, chain, connect};
 use super::discovery::PrimaryLocator;
+use super::evictions::EvictionWatch;
 use super::read_counter::ReadCounter;
 use super::replica_wait::WaitBatcher;
 use super::reply::{CallFailure, classify, is_cross_slot};
@@ -166,6 +167,7 @@ impl Node {
             refused: refused.clone(),
             connections: 0,
             may_read_config: true,
+            eviction_watch: EvictionWatch::default(),
         };
         let supervisor = tokio::spawn(supervisor.run());
         Self { state, supervisor, name, server, breaker: Breaker::default(), refused }
@@ -526,6 +528,7 @@ struct Supervisor {
     connections: u64,
     /// Cleared after `CONFIG GET` fails once. A retry would fail too, and fill Redis's ACL log.
     may_read_config: bool,
+    eviction_watch: EvictionWatch,
 }
 
 impl Supervisor {
@@ -705,6 +708,7 @@ impl Supervisor {
         connection: &mut MultiplexedConnection,
         address: &Address,
     ) -> Result<Vec<StoreWarning>, String> {
+        self.eviction_watch.observe(info, &self.server.evictions);
         let config = self.read_config(connection).await;
         check(info, &config, &self.server.requirements)
             .map_err(|problem| format!("Redis at {address}: {problem}"))
@@ -850,6 +854,7 @@ mod tests {
             refused: Arc::default(),
             connections: 1,
             may_read_config: true,
+            eviction_watch: EvictionWatch::default(),
         };
         let runtime = Handle::current().id();
         let connections = vec![OpenConnection {

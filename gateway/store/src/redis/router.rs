@@ -294,7 +294,11 @@ impl NodeConnection {
         }
     }
 
-    /// Sends a `SCAN`.
+    pub(super) fn address(&self) -> &Address {
+        self.handle.address()
+    }
+
+    /// Sends a command of a listing, such as `SCAN`.
     pub(super) async fn send(&self, command: &Cmd) -> Result<Value, Error> {
         let deadline = self.node.deadline(Instant::now());
         self.send_by(Command::Bulk(command), deadline).await.map_err(CallFailure::into_error)

@@ -12,6 +12,7 @@ use tokio::runtime::Handle;
 
 use super::checks::Requirements;
 use super::config::{RedisConfig, RedisOptions};
+use super::evictions::Evictions;
 use super::keyspace::Keyspace;
 use super::login::RedisLogin;
 use super::tls;
@@ -59,6 +60,8 @@ pub(super) struct ServerOptions {
     pub(super) runtimes: Vec<Handle>,
     /// Counts reconnects to any of the servers.
     pub(super) reconnects: AtomicU64,
+    /// Counts the keys that any of the servers evicts.
+    pub(super) evictions: Evictions,
 }
 
 impl Target {
@@ -101,6 +104,7 @@ impl Target {
                 .map_err(|what| misconfigured(&format!("its namespace cannot be used: {what}")))?,
             runtimes: config.runtimes.clone(),
             reconnects: AtomicU64::new(0),
+            evictions: Evictions::default(),
         };
         Ok(Self { topology, server: Arc::new(server) })
     }
