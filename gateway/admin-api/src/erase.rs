@@ -79,5 +79,13 @@ pub struct EraseCounts {
     // Missing before 0.4.0.
     #[serde(default)]
     pub found: bool,
+    /// Operations in which `scope` misses the requests that had a second credential beside this one, and
+    /// that have records which may hold data and were not selected. Ignore it if any page has `is_user`.
+    // Missing before 0.8.0, like the next field.
+    #[serde(default)]
+    pub several_credentials: BTreeSet<String>,
+    /// Whether a record shows that `scope` is a signed-in user, and not a credential.
+    #[serde(default)]
+    pub is_user: bool,
     pub scanned: u64,
 }

@@ -53,7 +53,9 @@ use self::forward::Forwarded;
 use self::gateway::Gateway;
 pub(crate) use self::keys::identity::DerivationSettings;
 pub use self::keys::identity::{sample_caller, sample_fingerprint};
-pub(crate) use self::keys::lookup::{callers_for_scope, identities_for_key};
+pub(crate) use self::keys::lookup::{
+    callers_for_scope, callers_for_user, combines_credentials, identities_for_key,
+};
 use self::present::ClientKind;
 use self::present::cors::CorsRequest;
 pub(crate) use self::probe::schedule_probes;

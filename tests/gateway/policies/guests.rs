@@ -4,7 +4,7 @@ use std::fs;
 
 use oncegate_test_support::gateway::replace_file;
 use oncegate_test_support::issuer::Provider;
-use oncegate_test_support::operator::command;
+use oncegate_test_support::operator::{command, keys};
 use oncegate_test_support::receipts::Shop;
 use oncegate_test_support::{Answer, Gateway, Reply, Request, Upstream};
 use serde_json::json;
@@ -146,4 +146,57 @@ fn init_advises_a_guest_cookie_where_a_public_key_would_merge_visitors() {
             oncegate_in(directory.path(), &format!("init --upstream 127.0.0.1:9 --api {options}"));
         assert_eq!((init.code, init.out.contains("public key")), (Some(0), is_advised), "{init:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn erasing_a_cookie_says_that_it_misses_requests_with_a_second_credential() {
+    let shop = Storefront::start("json").await;
+    let erase = |option: &str, value: &str| {
+        keys(&shop.gateway, "erase", &[option, value, "--apply", "--by", "dpo"])
+    };
+    let alone = order("alone").header("Cookie", "cart=c1");
+    shop.gateway.send(alone.clone()).await.is_fresh(201);
+    assert_eq!(erase("--scope", "c1").code, Some(0), "no other record exists");
+    shop.gateway.send(alone).await.has_code(409, "answer-not-kept");
+
+    let both = order("both").header("Cookie", "cart=c1").header("Authorization", "Bearer null");
+    shop.gateway.send(both.clone()).await.is_fresh(201);
+    let incomplete = erase("--scope", "c1");
+    assert_eq!(incomplete.code, Some(3), "{incomplete:?}");
+    assert!(incomplete.out.contains("requests to write that had a second"), "{incomplete:?}");
+
+    // The advice works.
+    let listed = keys(&shop.gateway, "list", &["--state", "all", "--json"]).json();
+    let records = listed["keys"].as_array().expect("records");
+    let left = records.iter().find(|record| record["state"] == "completed").expect("one is left");
+    assert_eq!(erase("--like", left["identity"].as_str().expect("an identity")).code, Some(0));
+    shop.gateway.send(both).await.has_code(409, "answer-not-kept");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn erasing_a_signed_in_user_is_complete_beside_guests() {
+    let shop = Storefront::start("json").await;
+    let token = shop.provider.bearer("ana", json!({}));
+    let anas = order("a1").header("Authorization", token).header("Cookie", "cart=c1");
+    shop.gateway.send(anas.clone()).await.is_fresh(201);
+    let guests = shop.send("c2", order("g1")).await;
+    for _ in 0..2 {
+        let erased = keys(&shop.gateway, "erase", &["--scope", "ana", "--apply", "--by", "dpo"]);
+        assert_eq!(erased.code, Some(0), "{erased:?}");
+    }
+    shop.gateway.send(anas).await.has_code(409, "answer-not-kept");
+    shop.send("c2", order("g1")).await.is_replay_of(&guests);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_search_that_cannot_find_a_machines_key_does_not_call_it_unused() {
+    let shop = Storefront::start("json").await;
+    shop.send("c1", order("k1")).await.is_fresh(201);
+    let search = ["--operation", "write", "--scope", "storefront", "--key", "k1"];
+    let missed = keys(&shop.gateway, "get", &search);
+    assert_eq!(missed.code, Some(3), "{missed:?}");
+    assert!(
+        missed.err.contains("machine token") && !missed.err.contains("never used"),
+        "{missed:?}"
+    );
 }

@@ -276,7 +276,10 @@ pub(super) async fn find(
     let digests =
         (label::key_digest(&gateway.namespace, key.expose()), &callers.unwrap_or_default()[..]);
     let found = search::record_of_user(&gateway, &generation, route, &identities, digests).await;
-    let record = in_full(&gateway, found).await?;
+    let record = match in_full(&gateway, found).await {
+        Err(Rejection::NoRecord(identity)) => Err(Rejection::KeyNotFound(identity)),
+        other => other,
+    }?;
     Ok(SortedJson(api::FoundRecord {
         identity: record.identity.clone(),
         operation: route.operation.as_str().to_owned(),

@@ -35,6 +35,8 @@ pub(crate) enum Rejection {
     /// Holds the limit in bytes.
     TooLarge(usize),
     NoRecord(Identity),
+    /// A search by key and scope has found nothing. It does not cover every kind of caller and key.
+    KeyNotFound(Identity),
     /// There is no record, and this resolution has removed one.
     Removed(Identity, Box<api::Resolved>),
     /// No identity begins with these digits.
@@ -122,7 +124,10 @@ impl Rejection {
                 (S::UNSUPPORTED_MEDIA_TYPE, "not-json", "The body must be application/json")
             }
             Self::TooLarge(_) => (S::PAYLOAD_TOO_LARGE, "body-too-large", "The body is too large"),
-            Self::NoRecord(_) | Self::Removed(..) | Self::NoRecordBegins(_) => {
+            Self::NoRecord(_)
+            | Self::KeyNotFound(_)
+            | Self::Removed(..)
+            | Self::NoRecordBegins(_) => {
                 (S::NOT_FOUND, "no-record", "There is no record of this identity")
             }
             Self::Settled(_) => {
@@ -174,6 +179,13 @@ impl Rejection {
             Self::TooLarge(limit) => format!("At most {limit} bytes are accepted here."),
             Self::NoRecord(identity) => format!(
                 "There is no record for {}: it was never used, has expired or was released.",
+                identity.to_hex()
+            ),
+            Self::KeyNotFound(identity) => format!(
+                "There is no record for {}, which is the identity of this key and scope. The key may still \
+                 have run. This search does not find a key that came with a machine token or with several \
+                 credentials, or one that a plugin has derived or narrowed. For those, give the request to \
+                 `oncegate explain`, which prints its identity.",
                 identity.to_hex()
             ),
             Self::Removed(identity, resolved) => {
@@ -232,7 +244,9 @@ impl IntoResponse for Rejection {
                 problem.fence = Some(fence.map(|fence| fence.0));
                 problem.state = name(state);
             }
-            Self::NoRecord(identity) => problem.identity = Some(identity.to_hex()),
+            Self::NoRecord(identity) | Self::KeyNotFound(identity) => {
+                problem.identity = Some(identity.to_hex())
+            }
             Self::Removed(identity, resolved) => {
                 problem.identity = Some(identity.to_hex());
                 problem.resolved = Some((**resolved).clone());

@@ -99,6 +99,7 @@ impl Erase {
             (self.found_nobody(total), "no record has this scope"),
             (total.running > 0, "executions may still be running, so run the command again later"),
             (has_uncovered(total), "some operations are not covered"),
+            (misses_combinations(total), "requests with a second credential are not covered"),
             (is_search && total.unlabelled > 0, "some responses have no label"),
             (is_search && total.unreadable > 0, "some records are unreadable"),
         ];
@@ -163,6 +164,17 @@ impl Erase {
                 names.join(", ")
             )?;
         }
+        if misses_combinations(total) {
+            let names: Vec<&str> = total.several_credentials.iter().map(String::as_str).collect();
+            writeln!(
+                out,
+                "Not covered: requests to {} that had a second credential beside this one, such as a \
+                 cookie and an Authorization header.\n  Each combination counts as a caller of its own. If \
+                 this caller has used one, name one of its records: --like IDENTITY\n  `oncegate explain` \
+                 prints the identity of a request.",
+                names.join(", ")
+            )?;
+        }
         if *unlabelled > 0 && self.record.is_none() {
             writeln!(
                 out,
@@ -195,6 +207,11 @@ fn has_uncovered(total: &EraseCounts) -> bool {
     !total.not_covered.is_empty() && total.not_covered_records != Some(0)
 }
 
+/// The scope of a signed-in user is only the user, whatever else the request has.
+fn misses_combinations(total: &EraseCounts) -> bool {
+    !total.several_credentials.is_empty() && !total.is_user
+}
+
 fn add(total: &mut EraseCounts, page: EraseCounts) {
     total.answers += page.answers;
     total.kept_keys += page.kept_keys;
@@ -203,6 +220,8 @@ fn add(total: &mut EraseCounts, page: EraseCounts) {
     total.unreadable += page.unreadable;
     total.scanned += page.scanned;
     total.found |= page.found;
+    total.is_user |= page.is_user;
+    total.several_credentials.extend(page.several_credentials);
     let so_far = total.not_covered_records.unwrap_or_default();
     total.not_covered_records = page.not_covered_records.map(|records| so_far + records);
     total.not_covered.extend(page.not_covered);

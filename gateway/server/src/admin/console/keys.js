@@ -87,7 +87,9 @@ function search(routes) {
       if (!(error instanceof ApiError)) throw error;
       if (error.problem.resolved && result.isConnected) return void (location.hash = `keys/${error.problem.identity}`);
       const words = {
-        "no-record": "There is no such key. It was never used, belongs to another caller, was freed, or has expired.",
+        "no-record": "There is no such key. It was never used, belongs to another caller, was freed, or has expired. " +
+          "This search also misses a key that came with a machine token or with several credentials, or that a plugin has derived or narrowed. " +
+          "For those, `oncegate explain` prints the identity.",
         "store-unavailable": "The store does not respond.",
       };
       render(result, notice("note", el("p", {}, words[error.code] ?? error.message)));

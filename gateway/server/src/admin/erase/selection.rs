@@ -12,7 +12,9 @@ use crate::admin::rejection::{Rejection, failed};
 use crate::admin::walk::{COMMANDS_AT_ONCE, OperationNames};
 use crate::base::owner::{self, OperationMark};
 use crate::exchange::gateway::Gateway;
-use crate::exchange::{DerivationSettings, callers_for_scope};
+use crate::exchange::{
+    DerivationSettings, callers_for_scope, callers_for_user, combines_credentials,
+};
 use crate::fleet::resolution::is_unreadable;
 use crate::records::label::{self, Label};
 use crate::records::overload::ScopeDigest;
@@ -41,6 +43,39 @@ pub(super) struct Coverage {
     not_covered_records: u64,
     /// Whether a record was selected, even one that is erased already.
     is_found: bool,
+    combinations: Combinations,
+}
+
+/// Whether the value of `scope` may be one of several credentials of a request. Such a request has a digest of all
+/// of them, so its record looks like that of any other caller.
+#[derive(Default)]
+struct Combinations {
+    /// The operations whose rules combine credentials.
+    possible_in: BTreeSet<String>,
+    /// Those of them that have a record which may hold data, and is not selected.
+    at_risk: BTreeSet<String>,
+    /// The digests that the value has as the name of a signed-in user. A user's scope has nothing else.
+    users: HashSet<ScopeDigest>,
+    /// Whether a record has one of those digests.
+    is_user: bool,
+}
+
+impl Combinations {
+    fn of(settings: DerivationSettings<'_>, value: &str, operation: Option<&str>) -> Self {
+        let mut combinations = Self::default();
+        for (name, rule) in rules_of(settings.policy, operation) {
+            combinations.users.extend(callers_for_user(settings, rule, value));
+            if combines_credentials(settings, rule) {
+                combinations.possible_in.insert(name.to_owned());
+            }
+        }
+        combinations
+    }
+
+    /// Whether a record of this operation could still add to `at_risk`.
+    fn is_undecided(&self, operation: &str) -> bool {
+        !self.is_user && self.possible_in.contains(operation) && !self.at_risk.contains(operation)
+    }
 }
 
 impl Coverage {
@@ -70,17 +105,23 @@ impl Coverage {
                 }
             };
             let is_at_risk = !is_empty && is_uncovered;
-            if is_at_risk || !self.is_found {
+            let may_combine = name.filter(|name| !is_empty && self.combinations.is_undecided(name));
+            if is_at_risk || may_combine.is_some() || !self.is_found {
                 reads.push(async move {
                     let label = label::of(&gateway.store, identity, record).await;
-                    label.map(|label| (selection.admits(record, label.as_ref()), is_at_risk, name))
+                    label.map(|label| (record, label, is_at_risk, name, may_combine))
                 });
             }
         }
         let reads = stream::iter(reads).buffered(COMMANDS_AT_ONCE);
         let seen: Vec<_> = reads.try_collect().await.map_err(failed)?;
-        for (is_selected, is_at_risk, name) in seen {
+        for (record, label, is_at_risk, name, may_combine) in seen {
+            let is_selected = selection.admits(record, label.as_ref());
             self.is_found |= is_selected;
+            let combinations = &mut self.combinations;
+            combinations.is_user |=
+                label.is_some_and(|label| combinations.users.contains(&label.caller));
+            combinations.at_risk.extend(may_combine.filter(|_| !is_selected).map(str::to_owned));
             if is_at_risk && !is_selected {
                 self.not_covered_records += 1;
                 self.not_covered.insert(name.unwrap_or(NO_ROUTE).to_owned());
@@ -107,6 +148,8 @@ impl Coverage {
         counts.not_covered = self.not_covered;
         counts.not_covered_records = Some(self.not_covered_records);
         counts.found = self.is_found;
+        counts.several_credentials = self.combinations.at_risk;
+        counts.is_user = self.combinations.is_user;
     }
 }
 
@@ -123,8 +166,12 @@ impl Selection {
             secret: generation.fingerprint_secret.as_deref(),
         };
         let mut mark = None;
+        let mut combinations = Combinations::default();
         let (selection, not_covered) = match whose {
-            Whose::Scope(value) => by_scope(settings, value, operation)?,
+            Whose::Scope(value) => {
+                combinations = Combinations::of(settings, value, operation);
+                by_scope(settings, value, operation)?
+            }
             Whose::Like(identity) => {
                 let identity = parse_identity(identity)?;
                 let record = peek(gateway, &identity).await?;
@@ -153,6 +200,7 @@ impl Selection {
                 other_services: None,
                 not_covered_records: 0,
                 is_found: false,
+                combinations,
             },
         ))
     }

@@ -46,7 +46,9 @@ use oncegate_core::{Fingerprint, Identity};
 use oncegate_plugin_host as plugin_host;
 use oncegate_policy::routes::OnStoreError;
 
-pub(crate) use self::by_key::{callers_for_scope, identities_for_key};
+pub(crate) use self::by_key::{
+    callers_for_scope, callers_for_user, combines_credentials, identities_for_key,
+};
 use self::candidates::{Candidates, Identities};
 use self::outputs::Purpose;
 pub(crate) use self::outputs::{Input, running_overlaps, view_under};

@@ -9,8 +9,11 @@ use oncegate_policy::routes::{Guard, KeyRule, OldKeys, Route, ScopeSource};
 
 use super::candidates::identities;
 use super::rule_output::{RuleOutput, Source};
-use crate::exchange::keys::identity::{Compat, DerivationSettings, PluginOutput, derivation_of};
+use crate::exchange::keys::identity::{
+    Compat, DerivationSettings, PluginOutput, derivation_of, guest_of,
+};
 use crate::records::overload::ScopeDigest;
+use crate::rules::auth::MACHINE_PREFIX;
 
 /// The identities of a request with this key and scope value, the current one first. It assumes
 /// that the caller has no tenant, and that the route's plugins add nothing to the scope. The error completes the sentence "The scope
@@ -53,9 +56,42 @@ pub(crate) fn callers_for_scope(
     rule: KeyRule<'_>,
     scope: Option<&str>,
 ) -> Vec<ScopeDigest> {
+    callers_of(settings, rule, views_with_scope(settings, rule, scope).unwrap_or_default())
+}
+
+/// The digests of the signed-in user with this name. Empty if the rule has no users.
+pub(crate) fn callers_for_user(
+    settings: DerivationSettings<'_>,
+    rule: KeyRule<'_>,
+    user: &str,
+) -> Vec<ScopeDigest> {
+    let mut views = views_with_scope(settings, rule, Some(user)).unwrap_or_default();
+    views.retain(|view| view.principal.is_some());
+    callers_of(settings, rule, views)
+}
+
+/// Whether a request can have a credential and still belong to another caller than that credential alone gives.
+pub(crate) fn combines_credentials(settings: DerivationSettings<'_>, rule: KeyRule<'_>) -> bool {
+    let fallback = fallback_of(settings, rule);
+    let has_two = |source: &ScopeSource| source.header().is_some() && source.cookie().is_some();
+    // For a scope by a header, the current rule takes only one entry of the fallback.
+    let takes_all_entries = rule.scope.auth().is_some() || rule.old.is_some();
+    let machine =
+        plugin_host::Request { principal: Some(MACHINE_PREFIX.to_owned()), ..Default::default() };
+    has_two(rule.scope)
+        || fallback.iter().any(has_two)
+        || (takes_all_entries && fallback.len() > 1)
+        || guest_of(settings.policy, rule, &machine).is_some()
+}
+
+fn callers_of(
+    settings: DerivationSettings<'_>,
+    rule: KeyRule<'_>,
+    views: Vec<plugin_host::Request>,
+) -> Vec<ScopeDigest> {
     let tracking = tracking_of(&Key::parse("any").expect("a valid key"));
     let mut callers = Vec::new();
-    for view in views_with_scope(settings, rule, scope).unwrap_or_default() {
+    for view in views {
         let output = PluginOutput::new(0, tracking.clone(), Arc::new(view));
         let derivations = [Compat::Current, Compat::WITH_WHOLE_CREDENTIALS]
             .map(|release| derivation_of(settings, rule, &output, release));
@@ -83,9 +119,7 @@ fn views_with_scope(
     rule: KeyRule<'_>,
     scope: Option<&str>,
 ) -> Result<Vec<plugin_host::Request>, String> {
-    let guard = settings.policy.guard_of(rule.operation);
-    let fallback = rule.old.map(OldKeys::fallback).or(guard.map(Guard::fallback_sources));
-    let fallback = fallback.unwrap_or_default();
+    let fallback = fallback_of(settings, rule);
     match (rule.scope, scope) {
         (ScopeSource::Shared, None) => Ok(vec![plugin_host::Request::default()]),
         (ScopeSource::Shared, Some(_)) => {
@@ -121,6 +155,12 @@ fn views_with_scope(
             as_header.chain([view_with_header("cookie", &format!("{cookie}={value}"))]).collect()
         }
     }
+}
+
+/// The entries of `scope_fallback` that apply under this rule.
+fn fallback_of<'a>(settings: DerivationSettings<'a>, rule: KeyRule<'a>) -> &'a [ScopeSource] {
+    let guard = settings.policy.guard_of(rule.operation);
+    rule.old.map(OldKeys::fallback).or(guard.map(Guard::fallback_sources)).unwrap_or_default()
 }
 
 /// A request that has nothing but this header.
