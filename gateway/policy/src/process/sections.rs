@@ -228,7 +228,7 @@ pub struct Sealing {
 pub struct PluginLimits {
     /// The linear memory of one call, in bytes.
     pub memory: usize,
-    /// The wall-clock time of one call.
+    /// The CPU time of one call.
     pub wall_time: Duration,
     /// The time to compile one component.
     pub compile_time: Duration,
