@@ -41,7 +41,7 @@ lint: setup-lint ## check formatting, dependencies and workflows; lint and type-
 	$(CARGO) fmt --all --check
 	cargo-deny --locked --log-level error check bans licenses sources
 	@if command -v actionlint >/dev/null; then actionlint .github/workflows/*; else echo "lint: actionlint skipped" >&2; fi
-	ruff check --no-cache --quiet plugins/conformance/sdk deploy/receipts tests/interop/common tests/interop/receipts tests/interop/recipes tests/full $(DOCS_PYTHON) $(PACKAGES_PYTHON)
+	ruff check --no-cache --quiet plugins/templates/python plugins/conformance/sdk deploy/receipts tests/interop/common tests/interop/receipts tests/interop/recipes tests/full $(DOCS_PYTHON) $(PACKAGES_PYTHON)
 	mypy --strict --no-error-summary --cache-dir target/tools/mypy-cache $(DOCS_PYTHON)
 	mypy --strict --no-error-summary --cache-dir target/tools/mypy-cache --python-executable target/package-trials/bin/python $(PACKAGES_PYTHON)
 	mypy --strict --no-error-summary --cache-dir target/tools/mypy-cache tests/full

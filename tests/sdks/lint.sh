@@ -27,8 +27,8 @@ tsc --noEmit
 cd "$projects/javascript"
 eslint --config "$installed/eslint/eslint.config.js" --max-warnings 0 .
 
+# The Makefile runs ruff on this template.
 cd "$projects/python"
-ruff check --no-cache --quiet .
 componentize-py --quiet -d "$plugins/wit/plugin.wit" -w plugin bindings out
 MYPYPATH=out mypy --strict --follow-imports=silent --platform wasi --no-error-summary --cache-dir "$installed/mypy" \
   ./*.py oncegate
@@ -43,4 +43,4 @@ check_go go oncegate export_wit_world
 check_go go-answers payment export_wit_world
 
 rustfmt --check --edition 2024 "$plugins/templates/rust/src/lib.rs"
-echo "sdks: the templates pass tsc, eslint, ruff, mypy, go vet, gofmt and rustfmt"
+echo "sdks: the templates pass tsc, eslint, mypy, go vet, gofmt and rustfmt"
