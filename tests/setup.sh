@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
 # Prepares a Debian machine that has rustup: `setup.sh PURPOSE…`. A purpose is named after the make target
-# that needs it; the default is `run`. Installs only what is missing: Debian packages on the machine, and
-# everything else below target/. Put target/tools/bin on the PATH for the tools of `test` and `lint`.
+# that needs it, and `ci` after .ci/run; the default is `run`. Installs only what is missing: Debian packages on
+# the machine, and everything else below target/. Put target/tools/bin on the PATH for the tools of `test` and `lint`.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 PATH=$PWD/target/tools/bin:$PATH
 [ $# -gt 0 ] || set -- run
+[[ " $* " != *" ci "* ]] || set -- "$@" check lint receipts-lint test docs-test docs
 [[ " $* " != *" receipts "* ]] || set -- "$@" receipts-{django,fastapi,express,go}
 # A machine with another processor cross-compiles and emulates the packages for AArch64.
 [[ " $* " != *" packages "* || $(uname -m) == aarch64 ]] || set -- "$@" aarch64
@@ -55,6 +56,7 @@ needed=(cc:build-essential)
 for purpose; do
   case $purpose in
     run | plugins | receipts) ;;
+    ci) needed+=(make) ;;
     check) if [ "$EUID" -eq 0 ] || [ -z "$conda" ]; then needed+=(redis-server); fi ;;
     lint) needed+=(python3-venv "$node" npm go:golang-go) ;;
     docs) needed+=(python3-venv npm) ;;
@@ -108,7 +110,7 @@ for purpose; do
       ;;
     upgrades) needed+=(redis-server "$postgres" git faketime xz:xz-utils) ;;
     *)
-      echo "usage: setup.sh run|check|plugins|test|lint|docs[-test]|openssl|api|full|edge|neighbours[-quick]|clients[-quick]|recipes[-quick]|receipts[-django|-fastapi|-express|-go|-lint]|deploy|release|packages|aarch64|publish|languages|console|openapi|bench[-full|-instructions]|conformance-peers|events|upgrades …" >&2
+      echo "usage: setup.sh run|check|ci|plugins|test|lint|docs[-test]|openssl|api|full|edge|neighbours[-quick]|clients[-quick]|recipes[-quick]|receipts[-django|-fastapi|-express|-go|-lint]|deploy|release|packages|aarch64|publish|languages|console|openapi|bench[-full|-instructions]|conformance-peers|events|upgrades …" >&2
       exit 2
       ;;
   esac
@@ -300,6 +302,8 @@ if [[ " ${needed[*]} " == *" go:golang-go "* ]]; then replace_if_old go-nocgo "$
 if wanted check && ! command -v redis-server >/dev/null; then
   from_conda redis-server redis-server target/tools/bin/redis-server
 fi
+
+if wanted ci; then cargo fetch --quiet --locked; fi
 
 if wanted test; then cargo_tool cargo-nextest; fi
 

@@ -18,7 +18,7 @@ concurrency:
 jobs:
   ci:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 60
     container:
       image: rust:1.95-bookworm
       # --init reaps the processes that tests kill. The rest lets the full-disk tests mount a tmpfs.
@@ -27,8 +27,6 @@ jobs:
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
         with:
           persist-credentials: false
-          # api-check and upgrade-test build releases from their commits.
-          fetch-depth: 0
       - uses: ./.github/actions/prepare
         with:
           save-cache: ${{ github.ref_name == github.event.repository.default_branch }}

@@ -1,5 +1,5 @@
 name: Prepare
-description: Installs micromamba, and restores the compiled dependencies, the tools and the built releases.
+description: Installs micromamba, and restores the compiled dependencies and the tools.
 
 inputs:
   save-cache:
@@ -23,16 +23,10 @@ runs:
     - if: inputs.save-cache == 'true'
       uses: actions/cache@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
       with:
-        path: |
-          target/tools/cargo-*
-          target/releases
-          target/api
-        key: tools-${{ hashFiles('tests/setup.sh', 'tests/interop/upgrades/releases.txt', 'rust-toolchain.toml') }}
+        path: target/tools/cargo-*
+        key: tools-${{ hashFiles('tests/setup.sh', 'rust-toolchain.toml') }}
     - if: inputs.save-cache != 'true'
       uses: actions/cache/restore@27d5ce7f107fe9357f9df03efb73ab90386fccae # v5.0.5
       with:
-        path: |
-          target/tools/cargo-*
-          target/releases
-          target/api
-        key: tools-${{ hashFiles('tests/setup.sh', 'tests/interop/upgrades/releases.txt', 'rust-toolchain.toml') }}
+        path: target/tools/cargo-*
+        key: tools-${{ hashFiles('tests/setup.sh', 'rust-toolchain.toml') }}
