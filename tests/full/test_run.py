@@ -39,7 +39,7 @@ class FullRunTest(unittest.TestCase):
         self.write("Makefile", MAKEFILE)
         self.write(".gitignore", "/target\n")
         self.write("Cargo.lock", "1")
-        self.write("docs/page.md", "1")
+        self.write("docs/tutorial.md", "1")
         self.write("target/ran", "")
 
     def write(self, name: str, text: str) -> None:
@@ -102,7 +102,7 @@ class FullRunTest(unittest.TestCase):
     def test_a_changed_page_runs_only_the_suites_that_read_pages(self) -> None:
         self.full()
         self.assert_ran("first", "second")
-        for name in ["docs/page.md", "CHANGELOG.md"]:
+        for name in ["docs/tutorial.md", "CHANGELOG.md"]:
             self.write(name, "2")
             self.full()
             self.assert_ran("second")
