@@ -13,6 +13,13 @@ use crate::restore::{both_jobs, until_committed, write_events};
 
 const RETURN_ALL: [&str; 3] = ["dead-letters", "billing", "--return-all"];
 
+/// Whether both programs know the field of an offset's note that lists the records without any effect.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Notes {
+    WithoutNotRun,
+    WithNotRun,
+}
+
 /// What `make events-test` has built. `ONCEGATE_EVENTS_RELEASE_BIN` can name another build of 0.5.0.
 fn release(version: &str) -> PathBuf {
     let mut releases = include_str!("../../../upgrades/releases.txt").lines();
@@ -85,13 +92,13 @@ async fn share_tables_and_a_group_with(release: &Path) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Kafka and the previous release: make events-test"]
 async fn notes_and_letters_keep_their_meaning_between_0_6_0_and_today() {
-    notes_and_letters_pass_between_releases(release("0.6.0")).await;
+    notes_and_letters_pass_between_releases(release("0.6.0"), Notes::WithoutNotRun).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Kafka and the previous release: make events-test"]
 async fn notes_and_letters_keep_their_meaning_between_0_7_0_and_today() {
-    notes_and_letters_pass_between_releases(release("0.7.0")).await;
+    notes_and_letters_pass_between_releases(release("0.7.0"), Notes::WithNotRun).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -100,11 +107,11 @@ async fn letters_keep_their_meaning_between_0_5_0_and_today() {
     letters_pass_between_releases(&billing::World::start().await, &release("0.5.0")).await;
 }
 
-async fn notes_and_letters_pass_between_releases(old: PathBuf) {
+async fn notes_and_letters_pass_between_releases(old: PathBuf, notes: Notes) {
     let world = billing::World::start().await;
     let new = beside_us().join("oncegate-events");
     for (topic, programs) in [("upgrade", [&old, &new]), ("rollback", [&new, &old])] {
-        a_note_keeps_a_record_from_running_again(&world, topic, programs).await;
+        a_note_keeps_a_record_from_running_again(&world, topic, programs, notes).await;
     }
     letters_pass_between_releases(&world, &old).await;
 }
@@ -114,6 +121,7 @@ async fn a_note_keeps_a_record_from_running_again(
     world: &billing::World,
     topic: &str,
     programs: [&PathBuf; 2],
+    notes: Notes,
 ) {
     create(world, topic, "a=waits\nb=overtakes\n");
     world.shop.payments.always(|run| Reply::status(if run.body == b"waits" { 429 } else { 201 }));
@@ -122,9 +130,14 @@ async fn a_note_keeps_a_record_from_running_again(
     until("a charge", async || world.ids(&format!("{topic}:0:1")).pop()).await;
     first.stop().await;
     let_a_weekend_pass(&world.broker, topic).await;
+    if notes == Notes::WithNotRun {
+        // The note says that the refused record has not run, so the second program delivers it.
+        world.shop.payments.always(|_| Reply::status(201));
+    }
     world.broker.write_lines(topic, &[], "c=new\n");
     let _second = EventsProcess::start_program(programs[1], &configuration).await;
     world.until_committed(topic, 3).await;
+    assert_eq!(world.ids(&format!("{topic}:0:1")).len(), 1);
     for program in programs {
         let told = EventsProcess::run_program(program, &configuration, &RETURN_ALL);
         assert_told(&told, 1, &format!("{topic}:0:1:billing  check your API"));
