@@ -19,7 +19,7 @@ from results import Outcome, Result, SavedResults, table
 from suites import InvalidListError, Suite, read_suites
 
 LIST = "tests/full/suites.toml"
-# The slowest suite takes about two hours on two slow cores, with its build.
+# Far more than any suite needs, so that it ends only one that hangs.
 SUITE_MINUTES_MAX = 300
 STOP_SECONDS_MAX = 30
 FAILURE_LINES_SHOWN = 40
