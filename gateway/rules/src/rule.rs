@@ -173,6 +173,15 @@ impl Rule {
             .any(|part| !matches!(part, Part::Fingerprint | Part::Namespace | Part::Secrets))
     }
 
+    /// Whether it may find a record that the `old` rule has stored with another fingerprint. Two plugins can find the
+    /// same key, and two scopes the same entry of `scope_fallback`.
+    pub(crate) fn needs_fingerprint_of(&self, old: &Self) -> bool {
+        let has_fallback = !self.fallback().is_empty() || !old.fallback().is_empty();
+        self.has_changed(old, Part::Fingerprint)
+            && self.operation == old.operation
+            && (self.scope.callers == old.scope.callers || has_fallback)
+    }
+
     /// Whether the `old` rule may give one record to requests that this rule tells apart.
     pub fn may_be_merged_by(&self, old: &Self) -> bool {
         self.losing_parts(old).any(|part| matches!(part, Part::Key | Part::Scope | Part::Fallback))

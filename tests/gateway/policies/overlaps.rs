@@ -213,6 +213,26 @@ async fn a_fingerprint_from_an_ended_overlap_still_matches_during_a_later_one() 
     gateway.send(pay()).await.is_replay_of(first.is_fresh(201));
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_ended_overlap_with_another_key_still_compares_its_records_by_its_fingerprint() {
+    let (upstream, store) = (Upstream::start().await, Store::redis());
+    let policy = |route: Route| {
+        let order = "{ header = \"X-Order-Key\" }";
+        Policy::with(&upstream).plugin("order", "builtin:header-key", order).route(route)
+    };
+    let pay = || payment(KEY).header("X-Order-Key", KEY);
+    let gateway = Gateway::start(&store, policy(route().set("key", "[\"order\"]"))).await;
+    let first = gateway.send(pay()).await;
+    gateway.terminate().await;
+
+    let ended = utc(SystemTime::now() - Duration::from_secs(60));
+    let overlap =
+        format!("{{ until = {ended:?}, key = [\"order\"], fingerprint = {{ mode = \"raw\" }} }}");
+    let by_json = route().set("fingerprint", "{ mode = \"json\" }").set("overlap", &overlap);
+    let launch = Launch::new(&store, policy(by_json)).argument("--forget-earlier-keys");
+    launch.start().await.send(pay()).await.is_replay_of(first.is_fresh(201));
+}
+
 #[test]
 fn the_command_removes_an_ended_overlap_with_its_plugin_and_a_second_run_changes_nothing() {
     let directory = tempfile::tempdir().expect("a directory");

@@ -201,7 +201,7 @@ impl OldKeys {
 pub enum OldRuleUse {
     /// The overlap is active: a request is looked up by this rule too.
     Fully,
-    /// The overlap has ended, and only the fingerprint had changed. Records from the overlap have
-    /// the old fingerprint, and must match until they expire.
+    /// The overlap has ended, and a rule with another fingerprint may still find its records. Those
+    /// have the old fingerprint, and must match until they expire.
     AsFingerprint,
 }

@@ -211,8 +211,14 @@ impl Route {
         }
         let guard = self.guard.as_ref()?;
         let running = guard.overlap.rules().iter().filter(|other| now < other.until);
+        let may_find_its_records = |rule: KeyRule<'_>| {
+            let fallback = rule.old.map_or(guard.fallback_sources(), OldKeys::fallback);
+            let has_fallback = !fallback.is_empty() || !old.fallback().is_empty();
+            // Two plugins can find the same key, and two scopes the same entry of `scope_fallback`.
+            old.operation == *rule.operation && (old.scope == *rule.scope || has_fallback)
+        };
         let is_looked_up = (running.map(OldKeys::rule).chain(self.key_rule()))
-            .any(|rule| old.has_identities_of(rule) && old.fingerprint != *rule.fingerprint);
+            .any(|rule| may_find_its_records(rule) && old.fingerprint != *rule.fingerprint);
         let kept = old.until.checked_add(record_lifetime(guard))?;
         (is_looked_up && now < kept).then_some(OldRuleUse::AsFingerprint)
     }

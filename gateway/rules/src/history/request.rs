@@ -6,7 +6,7 @@ use super::key_history::Extent;
 use super::served::ServedPolicy;
 use super::whole::History;
 use crate::route::RouteRules;
-use crate::rule::Rule;
+use crate::rule::{Part, Rule};
 use crate::stored::policy_history::in_force;
 
 /// The routes that have guarded one request.
@@ -80,12 +80,25 @@ impl<'a, 'r> RequestHistory<'a, 'r> {
             None => self.history.extent != Extent::All,
         };
         // One overlap can cover an earlier rule of its operation that had fewer plugins.
-        let may_have_owned_rule = |route: &EarlierRoute<'_>| {
+        let may_have_owned_rule = |route: &EarlierRoute<'a>| {
             let own = &route.rules.own;
-            (rule.repeats(own) && !self.has_lost_fallback_of(route, rule))
+            (self.as_own_rule_of(route, rule).is_some() && !self.has_lost_fallback_of(route, rule))
                 || (own.operation == rule.operation && rule.key.has_more_plugins_than(&own.key))
         };
         !had_request_then && !self.routes.iter().any(may_have_owned_rule)
+    }
+
+    /// The rule as this route has had it, if it has decided the route's records. That is so for the route's own rule, and
+    /// for an overlap that differs from it only in the fingerprint, because those records get the old fingerprint.
+    fn as_own_rule_of(&self, route: &EarlierRoute<'a>, rule: &Rule) -> Option<&'a Rule> {
+        let own = &route.rules.own;
+        let is_of_fingerprint = |old: &&Rule| {
+            own.has_only_changed(old, Part::Fingerprint) && old.fallback == own.fallback
+        };
+        let overlaps = route.rules.overlaps_for(self.request).map(|overlap| &overlap.rule);
+        // Releases up to 0.5.0 store only the epoch of an overlap.
+        let known = overlaps.filter(|old| old.toml.is_some());
+        [own].into_iter().chain(known.filter(is_of_fingerprint)).find(|had| rule.repeats(had))
     }
 
     /// Whether this route has the rule as an overlap, because it no longer has the rule's fallback. The overlap then
@@ -104,13 +117,12 @@ impl<'a, 'r> RequestHistory<'a, 'r> {
             let rule = same.max_by_key(|old| !old.fallback().is_empty())?;
             Some(Original { position: route.position, rule })
         };
-        let owners = || self.owners_of(rule).filter(is_reliable);
-        let owner = (owners().find(|route| route.rules.own.fallback() == rule.fallback()))
-            .or_else(|| owners().find(|route| !self.has_lost_fallback_of(route, rule)));
-        let oldest_overlap =
-            || self.routes.iter().rev().filter(|route| is_reliable(route)).find_map(as_overlap);
-        let as_own =
-            |route: EarlierRoute<'a>| Original { position: route.position, rule: &route.rules.own };
-        owner.map(as_own).or_else(oldest_overlap)
+        let reliable = || self.routes.iter().filter(|route| is_reliable(route));
+        let owners =
+            || reliable().filter_map(|route| Some((route, self.as_own_rule_of(route, rule)?)));
+        let owner = (owners().find(|(_, had)| had.fallback() == rule.fallback()))
+            .or_else(|| owners().find(|(route, _)| !self.has_lost_fallback_of(route, rule)));
+        let as_own = owner.map(|(route, had)| Original { position: route.position, rule: had });
+        as_own.or_else(|| reliable().rev().find_map(as_overlap))
     }
 }

@@ -7,7 +7,7 @@ use super::kept::as_at_first;
 use super::verdict::{Loss, OldRule, Outcome, ServedAs};
 use crate::history::EarlierRoute;
 use crate::route::Overlap;
-use crate::rule::{Part, Rule};
+use crate::rule::Rule;
 
 /// Where an old rule stands among those of its route. A request is looked up by the oldest rule first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -61,9 +61,8 @@ impl<'a> Case<'a, '_> {
         }
         let last_record = until + from.rules.record_lifetime(self.guard);
         let mut in_use = from.rules.rules_for(self.request, self.now).into_iter();
-        let has_same_records =
-            in_use.any(|other| overlap.rule.has_only_changed(other, Part::Fingerprint));
-        (has_same_records && self.now < last_record)
+        let is_needed = in_use.any(|other| other.needs_fingerprint_of(&overlap.rule));
+        (is_needed && self.now < last_record)
             .then_some(ServedAs::EndedOverlap { until, last_record })
     }
 

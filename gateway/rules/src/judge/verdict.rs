@@ -184,7 +184,7 @@ impl Verdict<'_> {
     /// Until when the route would need this old rule if the change were postponed.
     pub fn needed_until(&self, old: &OldRule<'_>) -> NeededUntil {
         let route = old.from.rules;
-        let shares_records = |other: &Rule| old.rule.has_only_changed(other, Part::Fingerprint);
+        let shares_records = |other: &Rule| other.needs_fingerprint_of(&old.rule);
         match old.served_as {
             ServedAs::OwnRule { .. } => NeededUntil::Always,
             ServedAs::Overlap { until } if route.all().any(shares_records) => {

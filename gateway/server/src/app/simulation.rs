@@ -137,8 +137,8 @@ fn histories_of_policy_changes_keep_the_promises() {
 #[test]
 fn seeds_that_have_failed_keep_the_promises() {
     let seeds = [
-        6067, 7065, 8824, 9712, 10823, 11286, 11579, 11868, 13310, 13411, 14069, 14121, 15077,
-        15081, 15591, 16231, 17081, 18145,
+        4661, 6067, 6189, 7065, 8824, 9712, 10823, 11286, 11579, 11868, 13310, 13411, 14069, 14121,
+        15077, 15081, 15591, 16231, 17081, 18145,
     ];
     let (_, failed) = run_all(&seeds);
     assert!(failed.is_empty(), "these seeds break a promise: {failed:?}");

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use http::request::Parts;
 use oncegate_http::headers::host_of;
-use oncegate_policy::routes::OldKeys;
+use oncegate_policy::routes::{OldKeys, OldRuleUse};
 
 use super::execution::repeats;
 use super::execution::stage::{Buffered, Exit};
@@ -242,7 +242,9 @@ fn former_auths<'a>(context: &'a Context, parts: &Parts) -> Vec<&'a str> {
         let host = host.as_ref().and_then(|host| host.to_str().ok()).unwrap_or_default();
         old.requests.contains(host, parts.method.as_str(), filed_path(parts))
     };
-    let rules = context.route.old_keys(clock::wall);
+    // Another authenticator may have been shut down after its overlap, and no rule looks up its users any more.
+    let rules = (context.route.old_keys(clock::wall))
+        .filter(|(old, usage)| *usage == OldRuleUse::Fully || old.scope == context.guard().scope);
     let mut names: Vec<_> =
         rules.filter_map(|(old, _)| old.scope.auth().filter(|_| applies(old))).collect();
     names.sort_unstable();

@@ -153,6 +153,11 @@ impl Clients {
 }
 
 impl Write {
+    /// Whether both have a key from their client, and agree in all keys and callers.
+    pub(super) fn has_key_of(&self, other: &Self) -> bool {
+        self.headers.iter().any(|(role, ..)| *role == Role::Key) && self.headers == other.headers
+    }
+
     pub(super) fn without_headers(endpoint: Endpoint) -> Self {
         Self { endpoint, headers: Vec::new(), id: uuid(), text: "first" }
     }

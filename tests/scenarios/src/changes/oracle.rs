@@ -203,6 +203,9 @@ impl Oracle {
             let is_removed = is_unguarded(first) || is_unguarded(attempt);
             return Ok(is_removed.then_some("exception, a guard was removed"));
         }
+        if outlives_old_retention(first, attempt) {
+            return Ok(Some("exception, an old rule had the longer retention of its new route"));
+        }
         let (one, other) = (&first.write.endpoint, &attempt.write.endpoint);
         if one.is_at(other) || matches!(attempt.outcome, Outcome::Refused(..)) {
             return Ok(None);
@@ -254,6 +257,20 @@ impl Outcome {
     fn has_run(&self) -> bool {
         matches!(self, Self::Fresh | Self::Unprotected | Self::Unguarded)
     }
+}
+
+/// Whether `attempt` has found the record that an overlap made for `first`, after the plain gateway of that old rule has
+/// forgotten it. For the keys of clients, an overlap has the retention of its route, if that is longer.
+fn outlives_old_retention(first: &Attempt, attempt: &Attempt) -> bool {
+    let has_forgotten = |expected: &(usize, Outcome)| {
+        let (policy, outcome) = expected;
+        *policy < first.policy && *outcome == Outcome::Fresh && attempt.expected.contains(expected)
+    };
+    matches!(attempt.outcome, Outcome::Mismatch | Outcome::Replayed(0))
+        && first.period < attempt.period
+        && first.write.endpoint.is_at(&attempt.write.endpoint)
+        && first.write.has_key_of(&attempt.write)
+        && first.expected.iter().any(has_forgotten)
 }
 
 /// No warning names a lost guard for a method that no route lists, so a request has to show it.

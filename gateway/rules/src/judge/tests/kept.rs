@@ -72,6 +72,18 @@ fn an_overlap_that_has_grown_is_narrowed_only_if_it_can_mistake_a_request() {
 }
 
 #[test]
+fn the_overlap_of_a_fingerprint_keeps_the_callers_that_its_route_has_had() {
+    let json = r#"fingerprint = { mode = "json" }"#;
+    let overlap = r#"overlap = { until = "2030-01-20T00:00:00Z", fingerprint = { mode = "raw" } }"#;
+    let history = gateway(&[(&[CONTENT_KEY], HOUR)], &[CONTENT_KEY, json, overlap, FALLBACK]);
+    let fallbacks = with_verdict(history, &policy(&[json]), |verdict| {
+        let of_serving = verdict.old_rules.iter().filter(|old| old.from.position == 0);
+        of_serving.map(|old| old.rule.fallback().join(", ")).collect::<Vec<_>>()
+    });
+    assert_eq!(fallbacks, ["x-api-key", "x-api-key"]);
+}
+
+#[test]
 fn a_new_overlap_lasts_as_long_as_the_records_unless_only_the_fingerprint_differs() {
     let hours = |after: &[&str]| {
         let end = with_verdict(file(&[]), &policy(after), |verdict| {

@@ -97,6 +97,21 @@ fn an_ended_overlap_of_a_fingerprint_can_be_removed() {
 }
 
 #[test]
+fn an_ended_overlap_is_needed_while_another_fingerprint_may_meet_its_records() {
+    let check_with = |further: &str, expected: &[Outcome]| {
+        let overlap = format!(
+            r#"overlap = {{ until = "2029-12-31T00:00:00Z", fingerprint = {{ mode = "raw" }}, {further} }}"#
+        );
+        check(file(&[JSON, &overlap]), &[JSON], expected);
+    };
+    let needed = [Accepted(NoOverlap, Reason::OnlyFingerprint)];
+    check_with(ORDER_KEY, &needed);
+    check_with(r#"scope = { header = "X-Api-Key" }, scope_fallback = ["X-Account"]"#, &needed);
+    check_with(r#"scope = { header = "X-Api-Key" }"#, &[]);
+    check_with(r#"operation = "charge""#, &[]);
+}
+
+#[test]
 fn a_route_can_return_to_the_rule_of_its_overlap() {
     let changed = [ORDER_KEY, OVERLAP];
     check(gateway(&[(&[], HOUR)], &changed), &[], &[Accepted(NoOverlap, Reason::Rollback)]);
