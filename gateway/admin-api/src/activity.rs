@@ -1,4 +1,7 @@
-//! What a gateway remembers of its latest requests: `GET /activity` and `GET /decisions`.
+//! The responses of two calls of the admin API that show a gateway's recent traffic.
+//!
+//! `GET /activity` returns counts and latencies by time interval. `GET /decisions` returns the latest
+//! *decisions*: one entry for each request, with its outcome.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::values::Time;
 
-// The server owns the type of a decision, because it is also a line of the access log.
+// Generic, because the server crate defines the type of a decision: it is also a line of the access log.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Decisions")]
 pub struct Decisions<Decision> {

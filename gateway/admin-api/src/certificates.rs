@@ -1,4 +1,5 @@
-//! `certificates` of `GET /status`.
+//! The state of the gateway's TLS certificates, as the admin API lists it in the field `certificates` of
+//! `GET /status`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -29,7 +30,7 @@ pub enum CertificateState {
     ExpiresSoon,
     Expired,
     NotYetValid,
-    // A state of a later release.
+    // Stands for any state that a newer gateway sends and this release does not know.
     #[serde(other)]
     #[schemars(skip)]
     Other,

@@ -1,11 +1,12 @@
-//! The calls that act on the gateway itself: `/reload`, `/drain`, `/recording` and `/store/backup`.
+//! The JSON bodies of the admin calls that act on the gateway itself and not on a record: `/reload`, `/drain`,
+//! `/recording` (which records traffic) and `/store/backup`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::values::{BY_CHARS_MAX, NOTE_CHARS_MAX};
 
-/// The limits of a recording.
+/// The highest limits that a `RecordingRequest` may set: this and the next two constants.
 pub const RECORDING_REQUESTS_MAX: u64 = 100_000;
 pub const RECORDING_BYTES_MAX: u64 = 1 << 30;
 pub const RECORDING_SECONDS_MAX: u64 = 24 * 60 * 60;

@@ -1,4 +1,6 @@
-//! The entries of `problems` in `GET /status`.
+//! The problems that a gateway reports about itself to operators, in the field `problems` of `GET /status`.
+//!
+//! They are not error responses. Those are in `problem.rs`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -28,7 +30,7 @@ pub enum Severity {
     Critical,
     Warning,
     Notice,
-    // A severity of a later release.
+    // Stands for any severity that a newer gateway sends and this release does not know.
     #[serde(other)]
     #[schemars(skip)]
     Other,
@@ -46,7 +48,7 @@ impl CurrentProblem {
         Self { code: code.to_owned(), severity, operation: None, evidence, advice }
     }
 
-    /// The same problem, as one of this operation's route.
+    /// Attributes the problem to the route with this operation name.
     #[must_use]
     pub fn of_route(self, operation: &str) -> Self {
         Self { operation: Some(operation.to_owned()), ..self }

@@ -1,4 +1,10 @@
-//! `POST /keys/erase`.
+//! The request and response of the admin call `POST /keys/erase`, which erases a caller's stored data.
+//!
+//! It removes stored responses (`answers`) and the keys that `keep_key` has stored (`kept_keys`). The records
+//! stay, so a retry still does not run again. Each call handles one page of a scan of the store.
+//!
+//! The *scope* is the value that identifies a caller, such as an API key. A record's *label* holds a digest of
+//! its caller, by which the scan selects it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,5 @@
-//! `GET /fleet`.
+//! The response of the admin call `GET /fleet`. The *fleet* is all gateways that share one store. The response
+//! lists them, and the settings in which they differ.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

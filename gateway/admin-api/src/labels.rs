@@ -1,4 +1,9 @@
-//! `POST /keys/labels`.
+//! The request and response of the admin call `POST /keys/labels`, which lists records with their labels.
+//!
+//! A record is stored under a hash of operation, caller and key, so it cannot be found by its key alone. Its
+//! *label* has separate digests of the key, the caller and the kind of request. `oncegate keys reconcile` uses
+//! them to match records with an export of the requests that the upstream has executed. Each call returns one
+//! page of a scan of the store.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::values::{KEY_DIGEST_PATTERN, Time};
 
-/// How many digests a request may have.
+/// The maximum number of `key_digests` in one request.
 pub const KEY_DIGESTS_MAX: usize = 100_000;
 
 #[derive(Clone, Serialize, Deserialize, JsonSchema)]

@@ -1,4 +1,8 @@
-//! `GET /ledger` and `GET /shadow`.
+//! The responses of two admin calls that return statistics.
+//!
+//! `GET /ledger` counts executions, and the repeats that the gateway has prevented, by operation and hour.
+//! `GET /shadow` reports on routes in *shadow mode*, where the gateway forwards every request and only counts
+//! what it would have done.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::values::Time;
 
-// The server streams it, so it writes these two fields as text.
+// The server streams this response and writes the two field names by hand, in `server/src/admin/ledger.rs`.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Ledger {
     pub from: Time,
@@ -86,7 +90,7 @@ pub struct RepeatedAnswers {
 pub enum ShadowVerdict {
     Yes,
     Wait,
-    // Also stands for a verdict of a later release.
+    // Also stands for any verdict that a newer gateway sends and this release does not know.
     #[serde(other)]
     No,
 }

@@ -1,13 +1,13 @@
 //! The requests and responses of the admin API. The gateway and the command line share them, and the
 //! schemas of `/openapi.json` are generated from them.
 //!
-//! - A doc comment is the description in the OpenAPI document. Notes for us are plain comments.
+//! - A doc comment becomes the description in the OpenAPI document. Notes for maintainers are plain comments.
 //! - The command line also talks to older gateways. So a new field of a response is an `Option`, or has
 //!   `#[serde(default)]`. Older gateways refuse a field of a request that they do not know, so a new one
-//!   is left out unless it is used.
-//! - It talks to newer gateways too. So a response type accepts unknown fields, and a name that is only
-//!   printed is a `String`.
-//! - A request type has `expecting`. Otherwise the error for a wrong body would show its Rust name.
+//!   is left out unless it is used. "Missing before 0.4.0" and "Refused before 0.4.0" mark such fields.
+//! - The command line talks to newer gateways too. So a response type accepts unknown fields, and a value that
+//!   is only printed is a `String` and not an enum.
+//! - A request type sets serde's `expecting`. Otherwise the error for a wrong body would show its Rust name.
 //! - Generated clients use the names of the schemas. `rename` and `inline` keep them as they were released.
 
 #![allow(missing_docs, reason = "a field has a description only if it says more than the name")]

@@ -1,4 +1,4 @@
-//! The error response of every call.
+//! The body of every error response of the admin API, in the format "problem details" of RFC 9457.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -28,6 +28,7 @@ pub struct Problem {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Resolved")]
     pub resolved: Option<Resolved>,
+    // `None` leaves the field out, and `Some(None)` writes `null`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<u64>")]
     pub fence: Option<Option<u64>>,

@@ -1,4 +1,8 @@
-//! The calls that show records: `GET /keys`, `GET /keys/{identity}` and `POST /keys/find`.
+//! The JSON bodies of the admin calls that show records: `GET /keys`, `GET /keys/{identity}` and
+//! `POST /keys/find`.
+//!
+//! A *record* is what the store keeps for one idempotency key. It is stored under its *identity*, a hash. To
+//! *resolve* a record is to tell the gateway whether a request with an unknown outcome ran.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -36,6 +40,7 @@ pub struct Record {
     /// Method and path, without the query; with `keep_key`, while the outcome is open.
     pub request: Option<String>,
     /// Present only when a single record is requested.
+    // `None` leaves the field out, and `Some(None)` writes `null`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<Resolved>")]
     pub resolved: Option<Option<Resolved>>,
@@ -118,7 +123,7 @@ pub struct FindRequest {
     pub key: String,
 }
 
-// The command line reads the record together with its JSON.
+// Generic, because the command line parses the record into a type that also keeps the original JSON.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Found")]
 pub struct FoundRecord<R = Record> {

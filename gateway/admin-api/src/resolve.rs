@@ -1,5 +1,9 @@
-//! The calls that resolve or forget records: `/keys/{identity}/resolve`, `/keys/{identity}/forget` and
-//! `/keys/resolve`.
+//! The JSON bodies of the admin calls that resolve or forget records: `/keys/{identity}/resolve`,
+//! `/keys/{identity}/forget` and `/keys/resolve`.
+//!
+//! To *resolve* a record is to tell the gateway whether a request with an unknown outcome ran. To *forget* a
+//! record removes it, even a finished one. The *fence* is a number that rises each time a key is reserved. A
+//! request names it so that it cannot change a newer record than the operator has seen.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -114,7 +118,8 @@ pub struct SeenRecord {
     #[schemars(pattern(SHA256_PATTERN))]
     pub identity: String,
     /// Only the record with this fence is resolved.
-    // Required. Lists show `null` for an unreadable record.
+    // `deserialize_with` makes the field required, although it is an `Option`. It may be `null`, because lists
+    // show that for an unreadable record.
     #[serde(deserialize_with = "Option::deserialize")]
     pub fence: Option<u64>,
     /// With `export`: the digest of the key that was searched there.

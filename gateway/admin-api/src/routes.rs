@@ -1,4 +1,7 @@
-//! `GET /routes`. Values are spelled as in a policy file, such as `24h` and `1MiB`.
+//! The response of the admin call `GET /routes`: the effective settings of each route.
+//!
+//! Most fields have the name of a setting in a policy file, which `docs/reference/policy.md` explains. Values are
+//! spelled as in that file, such as `24h` and `1MiB`.
 //!
 //! No command reads these types, so they have no defaults for older gateways.
 
@@ -125,6 +128,7 @@ pub enum OverlapSetting {
     Several(Vec<OverlapTable>),
 }
 
+// Earlier key settings of a route. They stay in use for a while, so that retries still find their records.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[schemars(inline)]
 pub struct OverlapTable {
@@ -182,6 +186,7 @@ pub struct RouteException {
     pub effect: String,
 }
 
+// The key settings ("rules") of the active policy and of earlier ones. The rules crate has the typed form.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct KeyHistory {
     /// The key rules of the active policy.

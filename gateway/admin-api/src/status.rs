@@ -1,4 +1,10 @@
-//! `GET /status`, and the response of `POST /reload`.
+//! The responses of the admin calls `GET /status` and `POST /reload`.
+//!
+//! A *generation* is one loaded set of policies and plugins. A route's *guard* is its protection by idempotency
+//! keys, and its *epoch* describes its key settings. During an *overlap*, a route also applies its earlier key
+//! settings, so that retries still find their records.
+//!
+//! "Missing before 0.2.0" means that older gateways do not send the field, so it must be optional.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -104,7 +110,7 @@ pub struct Reload {
     pub notes: Vec<String>,
 }
 
-// The server owns the type of an epoch. `oncegate check --against` reads it as that type.
+// Generic, because this crate does not know the type of an epoch. `oncegate check --against` reads it as that type.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(expecting = "an object")]
 #[schemars(rename = "Route")]

@@ -1,4 +1,6 @@
-//! `GET /unknown`.
+//! The response of the admin call `GET /unknown`, which counts unknown outcomes by operation and reason.
+//!
+//! An outcome is *unknown* if the request may have reached the upstream, but no final response came back.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

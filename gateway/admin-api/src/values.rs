@@ -1,4 +1,4 @@
-//! The values that several calls have.
+//! Small types, patterns and limits that several calls of the admin API share.
 
 use std::fmt;
 
@@ -25,6 +25,7 @@ impl fmt::Display for Time {
     }
 }
 
+// The state of a record. It is a string, so that the command line can print a state of a newer gateway.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "State")]
 #[schemars(extend("enum" = ["claimed", "dispatched", "completed", "tombstone", "unknown", "expired"]))]
@@ -44,7 +45,7 @@ pub enum Level {
     AtMostOnce,
     ExactlyOnce,
     FallenBack,
-    // A level of a later release.
+    // Stands for any level that a newer gateway sends and this release does not know.
     #[serde(other)]
     #[schemars(skip)]
     Other,
