@@ -1,7 +1,7 @@
 //! Reads a whole file or stream that a user names, up to a limit. Without one, `/dev/zero`, a pipe that
 //! never ends, or a wrong and huge file would be read until memory ends.
 //!
-//! Pipes are accepted, so that `<(…)` and `/dev/stdin` work. Every limit is whole kibibytes.
+//! Pipes are accepted, so that `<(…)` and `/dev/stdin` work. Every limit must be a whole number of kibibytes.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
@@ -30,7 +30,7 @@ pub fn read_from(stream: impl Read, bytes_max: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let mut stream = stream.take(bytes_max);
     stream.read_to_end(&mut bytes)?;
-    // A terminal would wait for more input after its end, so read on only at the limit.
+    // Try to read one more byte only if the limit was reached. After its end of input, a terminal would block.
     if stream.limit() == 0 && io::copy(&mut stream.into_inner().take(1), &mut io::sink())? > 0 {
         return Err(too_large(bytes_max));
     }

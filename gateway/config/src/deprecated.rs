@@ -1,4 +1,5 @@
-//! Former names of public items. Each one is re-exported at its old path.
+//! Deprecated aliases for public items that were renamed, so that code for earlier releases still compiles.
+//! Each alias is re-exported at its old path.
 
 #![allow(missing_docs, reason = "each note names the documented item")]
 

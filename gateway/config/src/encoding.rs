@@ -1,10 +1,13 @@
-//! Decodes the bytes of a text file. Notepad's "Unicode", and `>` in Windows PowerShell, write UTF-16.
+//! Decodes a text file from UTF-8 or UTF-16.
+//!
+//! UTF-16 is accepted because Notepad's "Unicode", and `>` in Windows PowerShell, write it.
 
 use crate::format::{SyntaxError, position};
 
 /// The text, without its byte order mark.
 pub(crate) fn decode(bytes: Vec<u8>) -> Result<String, SyntaxError> {
-    // Without a mark, the zero byte of an ASCII character shows the byte order.
+    // The first arm refuses UTF-32. The next two find UTF-16, by its byte order mark or else by the position of
+    // the zero byte in the first character, if that is ASCII.
     let text = match bytes[..] {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, ..] => return Err(refused("")),
         [0xff, 0xfe, ..] | [_, 0, ..] => utf16(&bytes, u16::from_le_bytes)?,
@@ -25,7 +28,7 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, SyntaxError> 
     if rest.is_empty() { Ok(text) } else { Err(refused(&text)) }
 }
 
-/// The error for what follows the readable part.
+/// The error for invalid bytes. Its position is the end of `readable`, the text that was decoded before them.
 fn refused(readable: &str) -> SyntaxError {
     let message = "must be text in UTF-8 or UTF-16: save it as UTF-8".to_owned();
     SyntaxError { at: Some(position(readable, readable.len())), message }

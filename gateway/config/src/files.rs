@@ -19,10 +19,10 @@ pub use crate::deprecated::{passed_over, read_steadily};
 pub const FILES_MAX: usize = 1_000;
 /// The maximum size of a file.
 pub const FILE_BYTES_MAX: u64 = 8 << 20;
-/// The largest file with an unknown ending that is read to see whether it is a policy.
+/// The largest file outside the configuration that is read to see whether it was meant as a policy.
 pub(crate) const INSPECTED_BYTES_MAX: u64 = 1 << 20;
 
-/// The endings with which people and tools keep a file out of use.
+/// File extensions with which people and tools disable a file on purpose, as in `pay.toml.bak`.
 pub(crate) const SET_ASIDE: &[&str] = &[
     "backup", "bak", "disabled", "dist", "example", "new", "off", "old", "orig", "sample", "save",
     "swp", "template", "tmp",
@@ -91,8 +91,8 @@ pub fn skipped_files(directory: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// The other files of a directory that are not read, and seem to be meant as configuration: those named
-/// like `pay.toml.txt`, and those whose content has only these top-level `fields`.
+/// The files of a directory that are not read, but seem to be meant as configuration: those named like
+/// `pay.toml.txt`, and those whose top-level keys are all in `fields`. `skipped_files` lists `pay.TOML`.
 ///
 /// Backups and files that are switched off on purpose are not listed.
 pub fn misnamed_files(directory: &Path, fields: &[&str]) -> Vec<PathBuf> {

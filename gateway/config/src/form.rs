@@ -174,7 +174,7 @@ impl Form {
 
     /// A table with these fields.
     pub fn table(name: &'static str, fields: Vec<FieldForm>) -> Self {
-        let (open, known): (Vec<&FieldForm>, Vec<&FieldForm>) =
+        let (any_name, known): (Vec<&FieldForm>, Vec<&FieldForm>) =
             fields.iter().partition(|field| field.key == FieldForm::ANY_NAME);
         let properties = known.iter().map(|field| (field.key.to_owned(), field.schema()));
         let required = fields.iter().filter(|field| field.is_required()).map(|field| field.key);
@@ -182,7 +182,7 @@ impl Form {
             "type": "object",
             "properties": properties.collect::<serde_json::Map<_, _>>(),
             "required": required.collect::<Vec<_>>(),
-            "additionalProperties": open.first().map_or(json!(false), |field| field.schema()),
+            "additionalProperties": any_name.first().map_or(json!(false), |field| field.schema()),
         });
         let table = Some(Rc::new(TableForm { name, fields }));
         Self { table, ..Self::new("table", schema) }

@@ -1,7 +1,7 @@
-//! TOML, YAML and JSON as figment formats.
+//! Parsers for TOML, YAML and JSON, as formats for the configuration library figment.
 //!
 //! Figment's own formats are not used: its YAML parser is unmaintained, and its TOML parser is an
-//! old major version. These also report the position of a syntax error.
+//! old major version. The parsers here also report the position of a syntax error.
 
 use std::fmt;
 
@@ -20,7 +20,7 @@ pub struct SyntaxError {
 }
 
 impl SyntaxError {
-    /// Adds the likely cause, if the text has a character there that only looks like syntax.
+    /// Adds the likely cause, if `text` has a lookalike character near the error, such as a curly quote.
     #[must_use]
     pub fn with_cause(self, text: &str) -> Self {
         match self.at.and_then(|(line, column)| lookalike::cause_at(text, line, column)) {
@@ -112,7 +112,7 @@ impl Format for Json {
     }
 }
 
-/// The error that serde_json has found in this text.
+/// Converts the error that `serde_json` has found in `text`.
 pub fn json_error(text: &str, error: &serde_json::Error) -> SyntaxError {
     let rendered = error.to_string();
     // Remove the position from the message, because `at` has it.
@@ -125,7 +125,7 @@ pub fn json_error(text: &str, error: &serde_json::Error) -> SyntaxError {
 pub fn quoted(text: &str) -> String {
     let mut out = String::from('"');
     for character in text.chars() {
-        // YAML 1.1 takes the first two for line breaks, and does not allow the others.
+        // YAML 1.1 reads the first two of these characters as line breaks, and does not allow the others.
         let is_special =
             matches!(character, '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}');
         match character {

@@ -19,7 +19,7 @@ pub struct Environment(pub(crate) BTreeMap<String, String>);
 
 pub(crate) const PREFIX: &str = "ONCEGATE_";
 
-/// The section and the field that a variable names.
+/// Splits a variable's name into section and field: `ONCEGATE_STORE__URL` gives `STORE` and `URL`.
 pub(crate) fn setting_of(name: &str) -> Option<(&str, &str)> {
     name.strip_prefix(PREFIX)?.split_once("__")
 }
@@ -37,7 +37,7 @@ impl Environment {
     /// Converts the variables to settings: `ONCEGATE_STORE__URL` becomes `store.url`.
     ///
     /// - Values stay strings, so that a password of digits is not read as a number.
-    /// - An empty value counts as unset, because compose files and shells pass unset variables so.
+    /// - An empty value counts as unset, because compose files and shells pass an unset variable as empty.
     /// - Names without `__` are ignored, because Kubernetes sets `ONCEGATE_PORT` for a service.
     pub fn settings(&self, sections: &[&str], report: &Report) -> Dict {
         let mut found = BTreeMap::<String, Dict>::new();
@@ -132,6 +132,7 @@ impl Layers<'_> {
     /// Reads one section. Reports an error and returns `None` if it is not a table.
     pub fn read<T: Read>(&self, name: &str) -> Option<T> {
         let value = self.figment.find_value(name).unwrap_or_else(|_| Value::from(Dict::new()));
+        // Wrap the section in a table, so that the paths in errors begin with its name.
         let root = Value::from(Dict::from([(name.to_owned(), value)]));
         let place = Place { origin: Origin::Program, path: String::new() };
         let root = Node { value: &root, place, report: self.report, layers: Some(self.figment) };

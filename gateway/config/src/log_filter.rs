@@ -1,4 +1,7 @@
-//! The filter of the log: `RUST_LOG`, except that it cannot hide the only copy of an audit line.
+//! Decides which log lines are written.
+//!
+//! `RUST_LOG` decides, with one exception. *Audit lines* record what operators have done. If the log has their
+//! only copy, they are written whatever `RUST_LOG` says.
 
 use tracing::level_filters::LevelFilter;
 use tracing::span::{Attributes, Id, Record};
@@ -11,16 +14,18 @@ pub(crate) fn is_audit_line(metadata: &Metadata<'_>) -> bool {
     metadata.target() == "oncegate_audit"
 }
 
-/// An added directive would not do: a more specific one overrides it, and the log starts before the settings are read.
+/// Wraps the filter from `RUST_LOG`. Adding a directive for audit lines to that filter would not be enough: a more
+/// specific directive overrides it, and logging starts before the settings are read.
 pub(crate) struct LogFilter {
     pub(crate) configured: EnvFilter,
-    /// Whether audit lines pass, whatever `configured` says. It is asked for each of them.
+    /// Whether audit lines pass, whatever `configured` says. It is called for each audit line.
     pub(crate) keeps_audit_lines: fn() -> bool,
 }
 
 impl<S: Subscriber> Layer<S> for LogFilter {
     fn register_callsite(&self, metadata: &'static Metadata<'static>) -> Interest {
         let interest = Layer::<S>::register_callsite(&self.configured, metadata);
+        // With `sometimes`, `tracing` calls `enabled` for each line and does not cache the result.
         if is_audit_line(metadata) { Interest::sometimes() } else { interest }
     }
 
@@ -29,12 +34,12 @@ impl<S: Subscriber> Layer<S> for LogFilter {
             || self.configured.enabled(metadata, context)
     }
 
-    /// Audit lines have the level `info`, or a more severe one.
+    /// Never less than `info`, because audit lines have that level or a more severe one.
     fn max_level_hint(&self) -> Option<LevelFilter> {
         self.configured.max_level_hint().map(|level| level.max(LevelFilter::INFO))
     }
 
-    // `RUST_LOG` can also select by span, so its filter must see them.
+    // `RUST_LOG` can also select by span, so the remaining methods pass span events on to its filter.
 
     fn on_new_span(&self, attributes: &Attributes<'_>, id: &Id, context: Context<'_, S>) {
         self.configured.on_new_span(attributes, id, context);

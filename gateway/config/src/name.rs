@@ -1,4 +1,6 @@
-//! Names that operators choose. They become metric labels and parts of store keys.
+//! Reads and validates the names that operators choose, such as those of operations, upstreams and namespaces.
+//!
+//! Few characters are allowed, because the names become metric labels and parts of store keys.
 
 use oncegate_core::{OnUnknown, Operation};
 
@@ -18,6 +20,7 @@ pub fn check_name(name: &str) -> Result<(), String> {
 /// The rule of [`check_name`] as a regular expression, for the JSON Schema.
 const NAME: &str = r"^[A-Za-z0-9._-]{1,64}$";
 
+// `OnUnknown` is a type of the core crate, so Rust's orphan rule puts its reader into this crate.
 choices! {
     OnUnknown { "hold" => Hold, "retry" => Retry }
 }
@@ -25,6 +28,7 @@ choices! {
 impl Read for Operation {
     fn read(node: &Node<'_>) -> Option<Self> {
         parsed(node, "the name of an operation", |text| {
+            // Reword the core crate's message, so that it can follow the name of a field.
             let rule = |rule: String| {
                 format!("{}, not {text:?}", rule.replace("an operation is", "must be"))
             };

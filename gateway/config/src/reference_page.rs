@@ -23,7 +23,7 @@ pub enum Layout {
     Headings,
 }
 
-/// A default that an edition after the first gives to a field.
+/// A field's default in a later edition. An *edition* is a set of defaults that a policy file selects.
 #[derive(Clone, Debug)]
 pub struct LaterDefault {
     /// The field's path of keys: `route.settle.require_evidence`.
@@ -34,8 +34,8 @@ pub struct LaterDefault {
     pub value: &'static str,
 }
 
-/// Returns the page with all its fields regenerated. `later` is in the order of the editions. The
-/// error names an invalid marker.
+/// Returns the page with all its fields regenerated. `file` describes a whole configuration file, and `later`
+/// must be sorted by edition. The error names an invalid marker.
 pub fn reference_page(
     page: &str,
     file: Form,
@@ -69,6 +69,7 @@ fn collect(path: &str, table: &TableForm, tables: &mut BTreeMap<String, Rc<Table
     }
 }
 
+/// Appends a key to a path. `file` is the marker's name for the top-level table, and is no part of a path.
 fn join(path: &str, key: &str) -> String {
     match path {
         "" | "file" => key.to_owned(),
@@ -129,16 +130,16 @@ struct FieldWriter<'a> {
 
 impl<'a> FieldWriter<'a> {
     fn table(&mut self, path: &str, table: &'a TableForm) -> String {
-        let marks = "#".repeat(self.headings.get(path).map_or(0, |heading| heading.level) + 1);
+        let hashes = "#".repeat(self.headings.get(path).map_or(0, |heading| heading.level) + 1);
         let mut rows = String::new();
         let mut sections = String::new();
         for entry in self.entries(path, "", table) {
-            // The sections of a file have their headings already. A second one would take the anchor.
+            // A top-level section already has a heading on the page. A second one would take over its anchor.
             if self.layout == Layout::Tables || (path == "file" && entry.has_section) {
                 rows += &entry.row();
             } else {
                 let title = self.title(&join(path, &entry.name));
-                sections += &format!("{marks} `{title}`\n\n{}\n\n", entry.paragraphs());
+                sections += &format!("{hashes} `{title}`\n\n{}\n\n", entry.paragraphs());
             }
         }
         if rows.is_empty() && !sections.is_empty() {
@@ -147,6 +148,7 @@ impl<'a> FieldWriter<'a> {
         format!("\n| field | type | default | meaning |\n|---|---|---|---|\n{rows}\n{sections}")
     }
 
+    /// The fields of `table`. A nested table without its own section is listed right after its field.
     fn entries(&mut self, path: &str, prefix: &str, table: &'a TableForm) -> Vec<Entry<'a>> {
         let mut entries = Vec::new();
         for field in &table.fields {
@@ -171,8 +173,13 @@ impl<'a> FieldWriter<'a> {
 
     /// The anchor of the table's own section, if it has one.
     fn link(&self, table: &TableForm) -> Option<&str> {
-        let here = |path: &&str| self.tables.get(*path).is_some_and(|own| own.name == table.name);
-        self.headings.iter().find(|(path, _)| here(path)).map(|(_, above)| above.anchor.as_str())
+        let is_this_table = |path: &&str| {
+            self.tables.get(*path).is_some_and(|candidate| candidate.name == table.name)
+        };
+        self.headings
+            .iter()
+            .find(|(path, _)| is_this_table(path))
+            .map(|(_, heading)| heading.anchor.as_str())
     }
 
     /// The latest edition's default comes first, because a new file has that edition.

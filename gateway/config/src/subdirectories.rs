@@ -1,16 +1,17 @@
-//! Finds configuration files in the subdirectories of a configuration directory, where they are not read.
+//! Finds policy files in the subdirectories of a configuration directory. Such files are not read, which is easy
+//! to overlook.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::files::{FILES_MAX, INSPECTED_BYTES_MAX, SET_ASIDE, is_policy_file, parse, read_text};
 
-/// The limit also ends a loop of symbolic links.
+/// How many levels of subdirectories are searched. The limit also ends a loop of symbolic links.
 const DEPTH_MAX: usize = 4;
 /// The search ends after so many entries, because the directory may be the root of a large project.
 const ENTRIES_MAX: usize = 10 * FILES_MAX;
 
-/// The first file of each subdirectory that has routes, and only these top-level `fields`.
+/// From each subdirectory, the first policy file that has routes and whose top-level keys are all in `fields`.
 ///
 /// Hidden directories are left out: a Kubernetes ConfigMap keeps its files there, and links to them. So are
 /// directories with a name such as `backup`.
@@ -23,8 +24,8 @@ pub fn files_in_subdirectories(directory: &Path, fields: &[&str]) -> Vec<PathBuf
     };
     let mut found = Vec::new();
     let mut entries_left = ENTRIES_MAX;
-    let mut open = vec![(directory.to_owned(), 0)];
-    while let Some((directory, depth)) = open.pop() {
+    let mut to_visit = vec![(directory.to_owned(), 0)];
+    while let Some((directory, depth)) = to_visit.pop() {
         let entries = fs::read_dir(directory).into_iter().flatten().flatten().take(entries_left);
         let mut paths: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
         entries_left -= paths.len();
@@ -34,7 +35,7 @@ pub fn files_in_subdirectories(directory: &Path, fields: &[&str]) -> Vec<PathBuf
                 .extend(paths.iter().filter(|path| is_policy_file(path)).find(has_routes).cloned());
         }
         paths.retain(|path| depth < DEPTH_MAX && !is_set_aside(path) && path.is_dir());
-        open.extend(paths.into_iter().map(|path| (path, depth + 1)));
+        to_visit.extend(paths.into_iter().map(|path| (path, depth + 1)));
     }
     found.sort();
     found

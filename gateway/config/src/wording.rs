@@ -70,21 +70,22 @@ fn nearest<'k>(name: &str, known: &[&'k str]) -> Option<&'k str> {
 /// The edit distance: insertions, deletions, substitutions and swaps of adjacent characters.
 pub(crate) fn distance(a: &str, b: &str) -> usize {
     let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());
-    let mut before: Vec<usize> = Vec::new();
-    let mut last: Vec<usize> = (0..=b.len()).collect();
+    // Only two earlier rows of the distance matrix are kept. The older one is needed for swaps.
+    let mut older_row: Vec<usize> = Vec::new();
+    let mut previous_row: Vec<usize> = (0..=b.len()).collect();
     for i in 0..a.len() {
         let mut row = vec![i + 1];
         for j in 0..b.len() {
-            let substituted = last[j] + usize::from(a[i] != b[j]);
-            let mut best = substituted.min(last[j + 1] + 1).min(row[j] + 1);
+            let substituted = previous_row[j] + usize::from(a[i] != b[j]);
+            let mut best = substituted.min(previous_row[j + 1] + 1).min(row[j] + 1);
             if i > 0 && j > 0 && a[i] == b[j - 1] && a[i - 1] == b[j] {
-                best = best.min(before[j - 1] + 1);
+                best = best.min(older_row[j - 1] + 1);
             }
             row.push(best);
         }
-        before = std::mem::replace(&mut last, row);
+        older_row = std::mem::replace(&mut previous_row, row);
     }
-    last[b.len()]
+    previous_row[b.len()]
 }
 
 #[cfg(test)]
