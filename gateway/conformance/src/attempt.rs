@@ -1,4 +1,6 @@
-//! One operation of a client, and the HTTP request for it.
+//! An `Attempt` describes one request that a test case sends: its key, its caller and its variant.
+//!
+//! The HTTP request is built from the attempt and from the user's `Description` of the server under test.
 
 use crate::description::{Change, Client, Description, UNIQUE, VARIANT};
 use crate::http1::Request;
@@ -8,14 +10,14 @@ use crate::http1::Request;
 pub enum Caller {
     /// The client of the description.
     Client,
-    /// Its other client.
+    /// The description's `other_client`.
     OtherClient,
     /// A caller without the client's headers.
     Nobody,
 }
 
 impl Caller {
-    /// What it sends with every request.
+    /// The headers that this caller sends with every request.
     pub fn headers(self, description: &Description) -> Vec<(String, Vec<u8>)> {
         let nobody = Client::default();
         let client = match self {
@@ -24,8 +26,9 @@ impl Caller {
             Self::Nobody => &nobody,
         };
         let agent = concat!("oncegate-conformance/", env!("CARGO_PKG_VERSION")).into();
-        let own = client.headers.iter().map(|(name, value)| (name.clone(), value.clone().into()));
-        [("User-Agent".to_owned(), agent)].into_iter().chain(own).collect()
+        let client_headers =
+            client.headers.iter().map(|(name, value)| (name.clone(), value.clone().into()));
+        [("User-Agent".to_owned(), agent)].into_iter().chain(client_headers).collect()
     }
 }
 
@@ -38,27 +41,27 @@ pub struct Attempt {
     pub keys: Vec<Vec<u8>>,
     /// The name of that header.
     pub header: String,
-    /// `1`, or `2` for another request.
+    /// The value of `{variant}`: `1`, or `2` for a different request with the same key.
     pub variant: u8,
     /// Who sends it.
     pub by: Caller,
-    /// Whether the operation is asked to take its time.
+    /// Whether to apply the description's `[slow]`, which makes the operation take a second or more.
     pub slow: bool,
-    /// Whether the service is going to refuse it.
+    /// Whether to apply the description's `[fails]`, which makes the service refuse the request.
     pub fails: bool,
-    /// Whether it goes to the other operation.
+    /// Whether to apply the description's `[elsewhere]`, which sends the request to another operation.
     pub elsewhere: bool,
-    /// The count before the operation.
+    /// The server's count of created items before this operation. It is subtracted from later counts.
     pub before: u64,
 }
 
 impl Attempt {
-    /// The same with this key, exactly as it stands.
+    /// A copy with this key, which is sent verbatim.
     pub fn keyed(&self, key: impl AsRef<[u8]>) -> Self {
         Self { keys: vec![key.as_ref().to_vec()], ..self.clone() }
     }
 
-    /// The same key with another request.
+    /// A different request with the same key.
     pub fn other_request(&self) -> Self {
         Self { variant: 2, ..self.clone() }
     }
@@ -99,6 +102,7 @@ impl Attempt {
 pub fn uuid() -> String {
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes).expect("the system has random numbers");
+    // Set the version and variant bits.
     bytes[6] = bytes[6] & 0x0f | 0x40;
     bytes[8] = bytes[8] & 0x3f | 0x80;
     let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();

@@ -1,7 +1,7 @@
-//! The cases. Each is a statement that clients rely on, and a function that tests it.
+//! The list of test cases. Each is a statement that clients rely on, and a function that tests it.
 //!
-//! To add one, write a [`Case`] and its function into the file of its group, and a mistake of the same
-//! name into the example server, which must then lose this case and no other.
+//! To add one, write a [`Case`] and its function into the file of its group. Then add a deliberate bug (a
+//! *mistake*) of the same name to the example server. With that bug, the server must fail this case and no other.
 
 mod body;
 mod case;

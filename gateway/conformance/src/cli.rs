@@ -1,4 +1,4 @@
-//! The command line.
+//! The command line of `oncegate-conformance`: its arguments, and the code that runs each subcommand.
 
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -120,13 +120,15 @@ struct Tested {
 }
 
 impl Arguments {
-    /// Does it. The exit code is 0, 1 if the server does not pass, or 2 if it could not be tried.
+    /// Runs the command. The exit code is 0, 1 if the server does not pass, or 2 if it could not be tested.
     pub fn run(self) -> ExitCode {
         let done = match self.command {
             Some(Command::Example(arguments)) => arguments.run(),
-            Some(Command::Compare { reports }) => compare(&reports).and_then(|table| say(&table)),
+            Some(Command::Compare { reports }) => {
+                compare(&reports).and_then(|table| print_text(&table))
+            }
             Some(Command::Receipts(arguments)) => {
-                arguments.run().and_then(|(report, passed)| say(&report).map(|_| passed))
+                arguments.run().and_then(|(report, passed)| print_text(&report).map(|_| passed))
             }
             None => self.tested.run(),
         };
@@ -144,7 +146,7 @@ impl Arguments {
 impl ExampleArguments {
     fn run(self) -> Result<bool> {
         if let Some(case) = &self.mistake {
-            let known = cases::all().any(|own| own.id == case);
+            let known = cases::all().any(|known_case| known_case.id == case);
             ensure!(known, "--mistake {case}: there is no such case");
         }
         let protects = !self.unprotected;
@@ -153,16 +155,16 @@ impl ExampleArguments {
             .with_context(|| format!("cannot listen on {}", self.listen))?;
         let url = format!("http://{}", example.address());
         let file = self.description.display();
-        // The user may have made it the description of another server.
+        // Never overwrite the file: the user may have edited it to describe another server.
         let new = File::options().write(true).create_new(true).open(&self.description);
         let written = new.and_then(|mut new| new.write_all(example.description(&url).as_bytes()));
         match written {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
-                say(&format!("{file} is there already, and stays as it is.\n"))?;
+                print_text(&format!("{file} is there already, and stays as it is.\n"))?;
             }
             written => written.with_context(|| format!("{file}"))?,
         }
-        say(&format!(
+        print_text(&format!(
             "payments on {url}. In another terminal:\n  oncegate-conformance --description {file}\n"
         ))?;
         loop {
@@ -176,10 +178,10 @@ impl Tested {
         let description = self.description()?;
         let limits = Limits { only: self.only, requests_max: self.max_requests, wait: self.wait };
         if self.dry_run {
-            return list(&description, &limits).and_then(|cases| say(&text_of(&cases)));
+            return list(&description, &limits).and_then(|cases| print_text(&text_of(&cases)));
         }
         let report = run(&description, &limits, &RealTime)?;
-        say(&format!("{}\n", report::text(&report)))?;
+        print_text(&format!("{}\n", report::text(&report)))?;
         if let Some(directory) = &self.report {
             report::write_all(&report, directory)?;
         }
@@ -189,7 +191,7 @@ impl Tested {
         })
     }
 
-    /// The file, and what the command line says in addition.
+    /// The description from the file, overridden by the options on the command line.
     fn description(&self) -> Result<Description> {
         let file = self.description.as_deref().map(Description::read).transpose()?;
         let mut description = file.unwrap_or_default();
@@ -212,13 +214,14 @@ impl Tested {
     }
 }
 
-/// Prints it, and has succeeded with that.
-fn say(text: &str) -> Result<bool> {
+/// Prints the text. Returns `true`, which callers pass on as "the command has succeeded".
+fn print_text(text: &str) -> Result<bool> {
     let mut out = output();
     out.write_all(text.as_bytes()).and_then(|()| out.flush()).context("standard output")?;
     Ok(true)
 }
 
+/// The output of `--dry-run`: the steps of each case, and the number of requests.
 fn text_of(cases: &[(&str, Vec<String>)]) -> String {
     let lines =
         |steps: &[String]| steps.iter().map(|step| format!("  {step}\n")).collect::<String>();

@@ -1,4 +1,5 @@
-//! Checks a description, and fills in its defaults and the environment's values.
+//! Validates the user's `Description` of the server under test, fills in its defaults, and replaces `${NAME}` in
+//! its headers with environment variables.
 
 use std::env;
 
@@ -59,13 +60,16 @@ impl Description {
     }
 
     fn all_headers(&mut self) -> Vec<(&'static str, &mut Headers)> {
-        let mut all =
+        let mut by_section =
             vec![("create", &mut self.create.headers), ("client", &mut self.client.headers)];
-        all.extend(self.other_client.as_mut().map(|own| ("other_client", &mut own.headers)));
-        all.extend(self.slow.as_mut().map(|own| ("slow", &mut own.headers)));
-        all.extend(self.fails.as_mut().map(|own| ("fails", &mut own.headers)));
-        all.extend(self.elsewhere.as_mut().map(|own| ("elsewhere", &mut own.headers)));
-        all
+        by_section.extend(
+            self.other_client.as_mut().map(|section| ("other_client", &mut section.headers)),
+        );
+        by_section.extend(self.slow.as_mut().map(|section| ("slow", &mut section.headers)));
+        by_section.extend(self.fails.as_mut().map(|section| ("fails", &mut section.headers)));
+        by_section
+            .extend(self.elsewhere.as_mut().map(|section| ("elsewhere", &mut section.headers)));
+        by_section
     }
 }
 
@@ -81,7 +85,7 @@ pub(crate) fn check_path(field: &str, path: &str) -> Result<()> {
     Ok(())
 }
 
-/// Checks header lines, and puts the environment's values where `${NAME}` stands.
+/// Validates headers, and replaces each `${NAME}` in their values with that environment variable.
 fn complete(headers: &mut Headers) -> Result<()> {
     for (name, value) in headers {
         ensure!(

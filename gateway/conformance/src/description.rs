@@ -1,4 +1,5 @@
-//! The description of a server: what it takes to try it. Users write it as a file, or as flags.
+//! The user's description of the server under test: which request creates something, how to count what was
+//! created, and how the server takes keys. It comes from a file or from command-line options.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -8,9 +9,9 @@ use anyhow::{Result, anyhow};
 use oncegate_config::files;
 use serde::{Deserialize, Deserializer};
 
-/// In paths, headers and bodies: a text that is new for each operation.
+/// A placeholder in paths, headers and bodies, for a text that is new for each operation.
 pub const UNIQUE: &str = "{unique}";
-/// In paths, headers and bodies: `1`, and `2` where the same key comes with another request.
+/// A placeholder in paths, headers and bodies. It becomes `1`, or `2` in a different request with the same key.
 pub const VARIANT: &str = "{variant}";
 
 /// Header lines by their names.
@@ -26,12 +27,12 @@ pub struct Description {
     /// The request that creates something.
     #[serde(default)]
     pub create: Create,
-    /// How to count what was created. Without it, no case passes that says how often something ran.
+    /// How to count what was created. Without it, a case that checks how often something ran cannot pass.
     pub count: Option<Count>,
     /// What the server says about its keys.
     #[serde(default)]
     pub key: Key,
-    /// Whose key it is: what this client sends with every request, such as its credentials.
+    /// The client that sends the requests, with its credentials.
     #[serde(default)]
     pub client: Client,
     /// Another client of the same server.
@@ -114,7 +115,7 @@ pub struct Client {
     pub headers: Headers,
 }
 
-/// What is different in a request.
+/// Changes to the `[create]` request, as in `[slow]`, `[fails]` and `[elsewhere]`.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Change {
@@ -137,7 +138,7 @@ impl Description {
         files::read(file).map_err(|error| anyhow!("{}: {error}", file.display()))
     }
 
-    /// Whether another request can be told from the first: without `{variant}` it cannot.
+    /// Whether the request contains `{variant}`. Without it, no case can send a different request with a used key.
     pub fn has_variants(&self) -> bool {
         let create = &self.create;
         create.body.contains(VARIANT)

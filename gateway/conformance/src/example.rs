@@ -31,7 +31,7 @@ const DELAY_MAX: Duration = Duration::from_secs(60);
 /// How the service behaves.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// The case that it does not pass.
+    /// The id of the case that it fails on purpose.
     pub mistake: Option<String>,
     /// Whether it looks at keys and clients at all.
     pub protects: bool,
@@ -55,7 +55,7 @@ pub struct Example {
     service: Arc<Service>,
 }
 
-// Part of the released API. The locks of `parking_lot` do not imply them.
+// The released API promises these traits. They are not automatic, because the locks of `parking_lot` lack them.
 impl UnwindSafe for Example {}
 impl RefUnwindSafe for Example {}
 
@@ -101,11 +101,12 @@ impl Example {
     }
 }
 
-/// What users copy, and what tests use.
+/// The description of this service, which users copy and tests use.
 pub const DESCRIPTION: &str = include_str!("../example.toml");
-/// Where that says the service is.
+/// The target URL in `DESCRIPTION`.
 const DESCRIBED_TARGET: &str = "http://127.0.0.1:8090";
 
+// The frozen clock for tests. It waits for events in the service, and never sleeps.
 impl Clock for Example {
     fn pause(&self, time: Duration) {
         let mut state = self.service.state();
@@ -127,7 +128,7 @@ impl Clock for Example {
         (state.expected, state.arrived) = (requests, 0);
     }
 
-    /// Its operations take no time, and end only when all requests have come.
+    /// Always true: with the frozen clock, a slow operation ends only when all requests have arrived.
     fn have_met(&self, _went_on: Duration) -> bool {
         true
     }
@@ -138,6 +139,7 @@ impl Service {
         self.state.lock()
     }
 
+    /// Whether the service has the deliberate bug that fails this case.
     fn mistakes(&self, case: &str) -> bool {
         self.settings.mistake.as_deref() == Some(case)
     }
@@ -149,13 +151,13 @@ impl Service {
     fn accept(self: &Arc<Self>, connection: TcpStream) {
         self.state().busy += 1;
         let service = self.clone();
-        // This mistake reserves the key before the body arrives, so the order of connections
-        // decides.
+        // The bug `cut-request` reserves the key before the body arrives. Read the head on the accepting thread,
+        // so that keys are reserved in the order of the connections.
         let early = self.mistakes("cut-request").then(|| self.read_head(&connection));
         thread::spawn(move || {
             let head = early.unwrap_or_else(|| service.read_head(&connection));
             // The example ignores disconnected clients and invalid HTTP.
-            let _ = head.and_then(|asked| service.serve(asked, &connection));
+            let _ = head.and_then(|request| service.serve(request, &connection));
             service.state().busy -= 1;
             service.changed.notify_all();
         });
@@ -163,33 +165,33 @@ impl Service {
 
     fn read_head(&self, connection: &TcpStream) -> io::Result<ExampleRequest> {
         connection.set_read_timeout(Some(REQUEST_WITHIN))?;
-        let mut asked = ExampleRequest::read_head(connection.try_clone()?)?;
-        if self.mistakes("cut-request") && asked.method != "GET" {
-            self.take_early(&mut asked);
+        let mut request = ExampleRequest::read_head(connection.try_clone()?)?;
+        if self.mistakes("cut-request") && request.method != "GET" {
+            self.take_early(&mut request);
         }
-        Ok(asked)
+        Ok(request)
     }
 
-    fn serve(&self, mut asked: ExampleRequest, connection: &TcpStream) -> io::Result<()> {
-        asked.read_body()?;
-        let reply = match asked.method.as_str() {
-            "GET" => self.list(&asked),
-            "POST" => self.post(&asked, connection),
+    fn serve(&self, mut request: ExampleRequest, connection: &TcpStream) -> io::Result<()> {
+        request.read_body()?;
+        let reply = match request.method.as_str() {
+            "GET" => self.list(&request),
+            "POST" => self.post(&request, connection),
             _ => Reply::problem(405, "Only GET and POST are supported"),
         };
         reply.write(connection)
     }
 
-    fn execute(&self, asked: &ExampleRequest, client: &str) -> Reply {
-        if let Some(delay) = asked.delay() {
+    fn execute(&self, request: &ExampleRequest, client: &str) -> Reply {
+        if let Some(delay) = request.delay() {
             self.take_time(delay.min(DELAY_MAX));
         }
-        let body = asked.json();
+        let body = request.json();
         if body["amount"].as_i64().is_some_and(i64::is_negative) {
             return Reply::problem(400, "The amount must be positive");
         }
         let reference = body["reference"].as_str().unwrap_or_default();
-        self.state().create(asked.path(), client, reference, &body["amount"])
+        self.state().create(request.path(), client, reference, &body["amount"])
     }
 
     /// With a frozen clock, an operation lasts until all announced requests have arrived.

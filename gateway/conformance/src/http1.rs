@@ -32,7 +32,7 @@ pub struct Server {
     pub host: String,
     /// The port.
     pub port: u16,
-    /// Both as the URL had them, for the header `Host`.
+    /// Host and port as the URL had them, for the header `Host`.
     pub authority: String,
 }
 
@@ -49,7 +49,7 @@ pub struct Request {
     pub body: Vec<u8>,
 }
 
-/// An answer.
+/// An HTTP response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Answer {
     /// The status.
@@ -100,7 +100,8 @@ impl Server {
     /// As [`Server::exchange`], with the time from the last byte of the request to the end of the answer.
     pub fn exchange_timed(&self, request: &Request) -> io::Result<(Answer, Range<Instant>)> {
         let mut connection = self.speak(self.connect_tcp()?)?;
-        // A server may refuse a request before it has read all of it: then its answer counts.
+        // A server may refuse a request before it has read all of it. So a write error counts only if no response
+        // can be read.
         let sent = connection.write_all(&request.bytes(self)).and_then(|()| connection.flush());
         let sent_at = Instant::now();
         let answer = read_answer(&mut BufReader::new(connection));
@@ -131,6 +132,7 @@ impl Server {
         Ok(connection.read(&mut [0]).is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock))
     }
 
+    /// Adds the deadline to a connection, and TLS if the server uses it.
     fn speak(&self, tcp: TcpStream) -> io::Result<Box<dyn Connection>> {
         tcp.set_nodelay(true)?;
         let timed = Timed { tcp, until: Instant::now() + ANSWER_WITHIN };
@@ -143,14 +145,14 @@ impl Server {
     }
 
     fn connect_tcp(&self) -> io::Result<TcpStream> {
-        let mut last = io::Error::other("the name has no address");
+        let mut last_error = io::Error::other("the name has no address");
         for address in (self.host.as_str(), self.port).to_socket_addrs()? {
             match TcpStream::connect_timeout(&address, CONNECT_WITHIN) {
                 Ok(tcp) => return Ok(tcp),
-                Err(error) => last = error,
+                Err(error) => last_error = error,
             }
         }
-        Err(last)
+        Err(last_error)
     }
 }
 
@@ -225,9 +227,12 @@ impl Request {
 }
 
 impl Answer {
-    /// The first line of this header.
+    /// The first value of this header. `name` must be in lower case.
     pub fn header(&self, name: &str) -> Option<&str> {
-        self.headers.iter().find(|(own, _)| own == name).map(|(_, value)| value.as_str())
+        self.headers
+            .iter()
+            .find(|(received_name, _)| received_name == name)
+            .map(|(_, value)| value.as_str())
     }
 
     /// Whether the operation succeeded.
@@ -306,7 +311,7 @@ pub(crate) fn read_chunks(reader: &mut impl BufRead, body: &mut Vec<u8>) -> io::
             Ok(httparse::Status::Partial) | Err(_) => return Err(wrong("a wrong chunk")),
         };
         read_part(reader, size, body)?;
-        // Each chunk has an empty line behind it, and so has the last one without trailers.
+        // Skip the line ending after the chunk. The last chunk has one too, if there are no trailers.
         reader.take(HEAD_BYTES_MAX).read_until(b'\n', &mut line)?;
         if size == 0 {
             return Ok(());

@@ -1,4 +1,4 @@
-//! Levels: what a client may rely on.
+//! The conformance levels that a tested server can reach. Each says what its clients may rely on when they retry.
 
 use std::fmt;
 

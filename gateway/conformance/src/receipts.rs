@@ -1,8 +1,11 @@
 //! `oncegate-conformance receipts`: tests how an API keeps receipts, with no gateway in between.
 //!
-//! The tool takes the gateway's part in docs/guide/receipts.md. These cases have no level: an API keeps
-//! the whole contract, or a route must not rely on it. So a case that was not tried counts against it. The
-//! exceptions are those that not every API can offer, such as a failed commit on MariaDB. The verdict names them.
+//! A *receipt* is a row that the API writes in the same transaction as a request's effect, so that it recognises
+//! the request if it is sent again. This tool plays the gateway's part of the contract in docs/guide/receipts.md.
+//!
+//! These cases have no level: an API keeps the whole contract, or a route must not rely on it. So a case that was
+//! not tried counts against the API. The exceptions are cases that not every API can set up, such as a failed
+//! commit on MariaDB. The verdict lists them.
 
 mod cases;
 mod failures;
@@ -85,7 +88,8 @@ impl ReceiptArguments {
         Ok((report(&tried, begun.elapsed()), !tried.iter().any(Tried::blocks_approval)))
     }
 
-    /// The file, with the client's key in each request: the gateway forwards it beside the receipt.
+    /// Reads the description, and adds an idempotency key to each request, as a gateway forwards it beside the
+    /// receipt. The field `Attempt::keys` cannot hold it, because these cases use that for receipts.
     fn description(&self) -> Result<Description> {
         let mut description = Description::read(&self.description)?;
         ensure!(

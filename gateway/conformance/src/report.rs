@@ -1,4 +1,5 @@
-//! Reports: for people a text, a page, a table and a badge; for machines JSON and JUnit XML.
+//! Writes the result of a conformance run: as text, HTML, Markdown and a badge for people, and as JSON and JUnit
+//! XML for programs. Each format has a submodule, and this file has what they share.
 
 mod badge;
 pub mod compare;

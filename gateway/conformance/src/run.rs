@@ -1,4 +1,5 @@
-//! A whole run: the first request, all cases, and the level that they add up to.
+//! Runs the conformance tests against a server. One request first checks the user's description of the server.
+//! Then all cases run, and their outcomes give the level that the server reaches.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -38,9 +39,9 @@ impl Default for Limits {
 /// How a case ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// Clients can rely on it.
+    /// The server behaves as the case requires.
     Passed,
-    /// They cannot.
+    /// The server does not behave as the case requires.
     Failed,
     /// It needs something that the description does not have.
     Untried,
@@ -84,14 +85,14 @@ impl Report {
         self.tried.iter().filter(|tried| tried.outcome == outcome).count()
     }
 
-    /// What keeps the server from this level: cases of it or of a lower one.
+    /// The cases that keep the server from reaching `level`. They belong to that level or to a lower one.
     pub fn missing_for(&self, level: Level) -> impl Iterator<Item = &CaseResult> {
-        let is_open = |tried: &&CaseResult| match tried.outcome {
+        let is_missing = |tried: &&CaseResult| match tried.outcome {
             Outcome::Passed => false,
             Outcome::Failed | Outcome::Untried => true,
             Outcome::DoesNotApply => !tried.case.is_optional(),
         };
-        self.tried.iter().filter(move |tried| tried.case.level <= level).filter(is_open)
+        self.tried.iter().filter(move |tried| tried.case.level <= level).filter(is_missing)
     }
 
     /// The cases that failed, the worst first.
@@ -108,7 +109,7 @@ impl Report {
     }
 }
 
-/// Tries a server.
+/// Tests a server. A dry run comes first, so that nothing is sent if the cases would exceed the request limit.
 pub fn run(description: &Description, limits: &Limits, clock: &dyn Clock) -> Result<Report> {
     let needed = list(description, limits)?.iter().map(|(_, steps)| steps.len()).sum::<usize>();
     ensure!(
@@ -117,13 +118,13 @@ pub fn run(description: &Description, limits: &Limits, clock: &dyn Clock) -> Res
          raise --max-requests",
         limits.requests_max
     );
-    let setting = setting(description, limits, clock, false)?;
-    first_request(&setting)?;
-    let tried: Vec<CaseResult> = selected(limits)?.map(|case| try_case(case, &setting)).collect();
+    let context = run_context(description, limits, clock, false)?;
+    first_request(&context)?;
+    let tried: Vec<CaseResult> = selected(limits)?.map(|case| try_case(case, &context)).collect();
     let mut report = Report {
         target: description.target.clone(),
         at: SystemTime::now(),
-        requests: limits.requests_max - setting.requests_left.load(Ordering::Relaxed),
+        requests: limits.requests_max - context.requests_left.load(Ordering::Relaxed),
         tried,
         level: None,
     };
@@ -141,17 +142,17 @@ pub fn list(
     limits: &Limits,
 ) -> Result<Vec<(&'static str, Vec<String>)>> {
     let unlimited = Limits { requests_max: usize::MAX, ..limits.clone() };
-    let setting = setting(description, &unlimited, &crate::trial::RealTime, true)?;
-    let first = Trial::new(&setting);
+    let context = run_context(description, &unlimited, &crate::trial::RealTime, true)?;
+    let first = Trial::new(&context);
     let _ = works(&first);
-    let mut all = vec![("first request", first.into_steps())];
+    let mut steps_by_case = vec![("first request", first.into_steps())];
     for case in selected(limits)? {
-        all.push((case.id, try_case(case, &setting).steps));
+        steps_by_case.push((case.id, try_case(case, &context).steps));
     }
-    Ok(all)
+    Ok(steps_by_case)
 }
 
-fn setting<'a>(
+fn run_context<'a>(
     description: &'a Description,
     limits: &Limits,
     clock: &'a dyn Clock,
@@ -163,20 +164,20 @@ fn setting<'a>(
 }
 
 fn selected(limits: &Limits) -> Result<impl Iterator<Item = &'static Case>> {
-    let names = |case: &Case, name: &String| case.id == name || case.group.name() == name;
+    let has_name = |case: &Case, name: &String| case.id == name || case.group.name() == name;
     for name in &limits.only {
-        let known = cases::all().any(|case| names(case, name));
+        let known = cases::all().any(|case| has_name(case, name));
         ensure!(known, "--only {name}: there is no such case or group");
     }
     let only = limits.only.clone();
     let is_selected =
-        move |case: &&Case| only.is_empty() || only.iter().any(|name| names(case, name));
+        move |case: &&Case| only.is_empty() || only.iter().any(|name| has_name(case, name));
     Ok(cases::all().filter(is_selected))
 }
 
 /// Checks the description first, because an error in it would make every case fail.
-fn first_request(setting: &RunContext<'_>) -> Result<()> {
-    let trial = Trial::new(setting);
+fn first_request(context: &RunContext<'_>) -> Result<()> {
+    let trial = Trial::new(context);
     let works = works(&trial);
     let steps = trial.into_steps().join("\n  ");
     works.map(drop).map_err(|stop| {
@@ -185,24 +186,25 @@ fn first_request(setting: &RunContext<'_>) -> Result<()> {
     })
 }
 
-fn works(t: &Trial<'_>) -> Finding {
-    let attempt = t.attempt()?;
-    t.create(&attempt)?;
-    let created = t.created(&attempt)?;
-    if t.description().count.is_none() {
-        t.create(&attempt.keyed(t.key(&uuid())))?;
+/// Checks that the described request succeeds, and that what it creates can be counted.
+fn works(trial: &Trial<'_>) -> Finding {
+    let attempt = trial.attempt()?;
+    trial.create(&attempt)?;
+    let created = trial.created(&attempt)?;
+    if trial.description().count.is_none() {
+        trial.create(&attempt.keyed(trial.key(&uuid())))?;
         let why = "two operations got the same response, so that responses cannot be counted: \
                    describe [count]";
-        return expect(t.created(&attempt)? == 2, why);
+        return expect(trial.created(&attempt)? == 2, why);
     }
     expect(created == 1, format!("one request was sent, and [count] found {created} new things"))
 }
 
-fn try_case(case: &'static Case, setting: &RunContext<'_>) -> CaseResult {
-    let excluded: &BTreeMap<String, String> = &setting.description.does_not_apply;
+fn try_case(case: &'static Case, context: &RunContext<'_>) -> CaseResult {
+    let excluded: &BTreeMap<String, String> = &context.description.does_not_apply;
     let reason = excluded.get(case.id).or_else(|| excluded.get(case.group.name()));
     let begun = Instant::now();
-    let trial = Trial::new(setting);
+    let trial = Trial::new(context);
     let finding = match reason {
         Some(reason) => Err(Stop::DoesNotApply(reason.clone())),
         None => trial.unless_in_doubt((case.run)(&trial)),

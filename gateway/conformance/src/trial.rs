@@ -1,7 +1,10 @@
-//! Runs one case: sends requests, counts what they created, and logs both.
+//! A `Trial` is one run of one test case. The case uses it to send requests and to count what they created, and
+//! the trial logs both for the report.
 //!
 //! A case passes only with evidence. If evidence is missing, such as a count or a real overlap of
-//! requests, the trial records a doubt. The case can then still fail, but it cannot pass.
+//! requests, the trial records a *doubt*. The case can then still fail, but it cannot pass.
+//!
+//! `[slow]` and `[count]` are sections of the user's `Description` of the server.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -20,7 +23,7 @@ use crate::http1::{Answer, Cut, Request, Server};
 pub const REQUESTS_TOGETHER: usize = 8;
 /// How long an operation has been running when its connection is cut.
 const HEAD_START: Duration = Duration::from_millis(200);
-/// How long a server may say "wait" after a first attempt that was cut off: 32 s in all.
+/// The pauses between retries while a server says "wait", and between polls of the count: 32 s in all.
 const PAUSES_MS: [u64; 8] = [250, 250, 500, 1000, 2000, 4000, 8000, 16000];
 /// How long a `[slow]` operation is meant to take.
 const SLOW: Duration = Duration::from_secs(1);
@@ -40,7 +43,7 @@ pub trait Clock: Sync {
         thread::sleep(time);
     }
 
-    /// Lets the operation of a request begin that was sent as far as `cut` says.
+    /// Waits before a connection is cut, so that the server can begin to work on the request.
     fn head_start(&self, _cut: Cut) {
         thread::sleep(HEAD_START);
     }
@@ -71,7 +74,7 @@ pub struct RunContext<'a> {
     pub clock: &'a dyn Clock,
     /// How long a case may wait for time to pass.
     pub wait: Duration,
-    /// Whether requests are listed only.
+    /// Whether this is a dry run, which lists requests and sends none.
     pub dry: bool,
     /// How many requests may still be sent.
     pub requests_left: AtomicUsize,
@@ -100,7 +103,7 @@ pub fn expect(is_right: bool, saw: impl Into<String>) -> Finding {
 pub struct Trial<'a> {
     setting: &'a RunContext<'a>,
     steps: Mutex<Vec<String>>,
-    /// Successful answers by the operation, where there is no other way to count.
+    /// The distinct bodies of successful responses, by `Attempt::unique`. Without `[count]`, they are counted.
     answers: Mutex<BTreeMap<String, BTreeSet<Vec<u8>>>>,
     /// The longest time that an answer has taken.
     longest: Mutex<Duration>,
@@ -120,12 +123,12 @@ impl<'a> Trial<'a> {
         }
     }
 
-    /// The case cannot pass, because it needs this. It can still fail.
+    /// Records that evidence is missing, so that the case cannot pass. `needs` tells the user what is missing.
     pub fn doubt(&self, needs: &str) {
         self.doubt.get_or_init(|| needs.to_owned());
     }
 
-    /// What a case has found, unless it would pass without evidence.
+    /// Turns a pass into "not tried" if a doubt was recorded.
     pub fn unless_in_doubt(&self, finding: Finding) -> Finding {
         finding.and_then(|saw| self.doubt.get().map_or(Ok(saw), |needs| Err(untried(needs))))
     }
@@ -177,6 +180,7 @@ impl<'a> Trial<'a> {
             elsewhere: false,
             before: 0,
         };
+        // A count whose path lacks `{unique}` includes other operations, so it needs a baseline.
         let is_exact =
             self.description().count.as_ref().is_none_or(|count| count.path.contains(UNIQUE));
         if !is_exact {
@@ -194,7 +198,7 @@ impl<'a> Trial<'a> {
         Ok(Attempt { before: self.count(&other)?, ..other })
     }
 
-    /// The same, taking its time if the server has a way to ask for that.
+    /// A copy of the attempt that applies `[slow]`, if the description has it.
     pub fn slowly(&self, attempt: &Attempt) -> Attempt {
         Attempt { slow: self.description().slow.is_some(), ..attempt.clone() }
     }
@@ -204,7 +208,7 @@ impl<'a> Trial<'a> {
         self.description().slow.as_ref().map(drop).ok_or_else(|| untried(NEEDS_SLOW))
     }
 
-    /// The case is about an operation that is still running. `was_running` is whether that was seen.
+    /// For a case that needs an operation to be still running: records a doubt unless that was observed.
     fn needs_running(&self, was_running: bool) {
         match self.description().slow {
             None => self.doubt(NEEDS_SLOW),
@@ -215,8 +219,12 @@ impl<'a> Trial<'a> {
 
     /// Ends the case unless the description has a second request for the same key.
     pub fn needs_variants(&self) -> Result<(), Stop> {
-        let has = self.description().has_variants();
-        if has { Ok(()) } else { Err(untried("another request: put {variant} into create.body")) }
+        let has_variants = self.description().has_variants();
+        if has_variants {
+            Ok(())
+        } else {
+            Err(untried("another request: put {variant} into create.body"))
+        }
     }
 
     /// Sends a request and reads the answer.
@@ -277,6 +285,7 @@ impl<'a> Trial<'a> {
         });
         self.setting.clock.meet(1);
         let answers = answers?;
+        // The requests overlapped if the first success came well after the last request was sent.
         let all_sent = answers.iter().map(|(_, waited)| waited.start).max();
         let succeeded = answers.iter().filter(|(answer, _)| answer.is_success());
         let ended = succeeded.map(|(_, waited)| waited.end).min();
@@ -286,7 +295,7 @@ impl<'a> Trial<'a> {
         Ok(answers.into_iter().map(|(answer, _)| answer).collect())
     }
 
-    /// Sends a request and closes the connection there.
+    /// Sends a request, and closes the connection at the point that `cut` names.
     pub fn cut(&self, attempt: &Attempt, cut: Cut) -> Result<(), Stop> {
         let request = attempt.request(self.description());
         let place = match cut {
@@ -300,7 +309,7 @@ impl<'a> Trial<'a> {
         }
         let RunContext { clock, server, .. } = self.setting;
         let is_whole = cut == Cut::BeforeAnswer;
-        // The retry meets a request that has arrived whole.
+        // A request that was sent whole is still running when its retry arrives. That makes two concurrent ones.
         clock.meet(1 + usize::from(is_whole));
         let failed = |error| Stop::Failed(format!("{} {}: {error}", request.method, request.path));
         let was_running =
@@ -352,8 +361,8 @@ impl<'a> Trial<'a> {
         self.created_so_far(attempt)
     }
 
-    /// The same without waiting. Without `[count]` it is the number of different answers, which can show a
-    /// failure and proves nothing.
+    /// As `created`, without waiting. Without `[count]` it is the number of different responses, which can show a
+    /// failure but cannot prove a pass.
     pub fn created_so_far(&self, attempt: &Attempt) -> Result<u64, Stop> {
         if self.description().count.is_none() {
             self.doubt(NEEDS_COUNT);
@@ -422,6 +431,7 @@ impl<'a> Trial<'a> {
         }
     }
 
+    /// Counts one request against `--max-requests`.
     fn spend_one(&self) -> Result<(), Stop> {
         let left = &self.setting.requests_left;
         let spent = left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |remaining| {
@@ -461,8 +471,7 @@ pub(crate) fn untried(needs: &str) -> Stop {
     Stop::Untried(format!("needs {needs}"))
 }
 
-/// The number at this place of a JSON answer, or the length of the list there. What is not found is
-/// none.
+/// The number at the JSON pointer `at` in the response, or the length of the list there. A 404 counts as zero.
 fn number_in(answer: &Answer, at: &str) -> Option<u64> {
     if answer.status == 404 {
         return Some(0);

@@ -1,4 +1,4 @@
-//! Cases for a key that is reused with another request. The server must report this client error.
+//! Test cases for a key that is reused with a different request. The server must report this client error.
 
 use super::case::{Case, Group, Harm};
 use crate::attempt::Attempt;
@@ -49,38 +49,38 @@ pub(super) const CASES: &[Case] = &[
     },
 ];
 
-fn refused(t: &Trial<'_>) -> Finding {
-    t.needs_variants()?;
-    let attempt = t.attempt()?;
-    t.create(&attempt)?;
-    let answer = t.send(&attempt.other_request())?;
-    let created = t.created(&attempt)?;
+fn refused(trial: &Trial<'_>) -> Finding {
+    trial.needs_variants()?;
+    let attempt = trial.attempt()?;
+    trial.create(&attempt)?;
+    let answer = trial.send(&attempt.other_request())?;
+    let created = trial.created(&attempt)?;
     let saw = format!("another request: {}; created: {created}", answer.status);
     expect(answer.is_refusal() && created == 1, saw)
 }
 
-fn keeps_answer(t: &Trial<'_>) -> Finding {
-    t.needs_variants()?;
-    let attempt = t.attempt()?;
-    let first = t.create(&attempt)?;
-    let other = t.send(&attempt.other_request())?;
-    let retry = t.send(&attempt)?;
+fn keeps_answer(trial: &Trial<'_>) -> Finding {
+    trial.needs_variants()?;
+    let attempt = trial.attempt()?;
+    let first = trial.create(&attempt)?;
+    let other = trial.send(&attempt.other_request())?;
+    let retry = trial.send(&attempt)?;
     let saw = format!("another request {}, then a retry {}", other.status, retry.status);
     if retry.is_success() && retry.body != first.body {
         if other.is_success() && retry.body == other.body {
             return Err(Stop::Failed(format!("{saw} with the response of the other request")));
         }
-        t.doubt("a retry that has the body of the first response: see replay-body");
+        trial.doubt("a retry that has the body of the first response: see replay-body");
     }
     expect(retry.is_success(), saw)
 }
 
-fn in_progress(t: &Trial<'_>) -> Finding {
-    t.needs_variants()?;
-    t.needs_slow()?;
-    let attempt = t.slowly(&t.attempt()?);
-    let answers = t.together(&[attempt.clone(), attempt.other_request()])?;
-    let created = t.created(&attempt)?;
+fn in_progress(trial: &Trial<'_>) -> Finding {
+    trial.needs_variants()?;
+    trial.needs_slow()?;
+    let attempt = trial.slowly(&trial.attempt()?);
+    let answers = trial.together(&[attempt.clone(), attempt.other_request()])?;
+    let created = trial.created(&attempt)?;
     let one_refused = answers.iter().filter(|answer| answer.is_refusal()).count() == 1;
     let saw = format!(
         "two different requests at a time: {} and {}; created: {created}",
@@ -89,18 +89,18 @@ fn in_progress(t: &Trial<'_>) -> Finding {
     expect(one_refused && created == 1, saw)
 }
 
-fn other_path(t: &Trial<'_>) -> Finding {
-    if t.description().elsewhere.is_none() {
+fn other_path(trial: &Trial<'_>) -> Finding {
+    if trial.description().elsewhere.is_none() {
         return Err(untried("another operation that supports keys: describe it as [elsewhere]"));
     }
-    let attempt = t.attempt()?;
-    let first = t.create(&attempt)?;
-    let other = t.send(&Attempt { elsewhere: true, ..attempt })?;
-    if other.is_refusal() || t.is_dry() {
+    let attempt = trial.attempt()?;
+    let first = trial.create(&attempt)?;
+    let other = trial.send(&Attempt { elsewhere: true, ..attempt })?;
+    if other.is_refusal() || trial.is_dry() {
         // A wrong path is refused too, and shows nothing about keys.
-        let with_new_key = t.send(&Attempt { elsewhere: true, ..t.attempt()? })?;
+        let with_new_key = trial.send(&Attempt { elsewhere: true, ..trial.attempt()? })?;
         if !with_new_key.is_success() {
-            t.doubt("another operation that works: [elsewhere] is refused with a new key, too");
+            trial.doubt("another operation that works: [elsewhere] is refused with a new key, too");
         }
     }
     let is_replay = other.is_success() && other.body == first.body;

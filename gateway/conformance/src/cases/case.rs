@@ -1,4 +1,4 @@
-//! What a case is, and how cases are grouped and ranked.
+//! The type of a conformance test case, and how cases are grouped and ranked in reports.
 
 use serde::Serialize;
 
@@ -8,21 +8,21 @@ use crate::trial::{Finding, Trial};
 /// One case.
 #[derive(Debug)]
 pub struct Case {
-    /// Its name, for the command line, reports and the example's mistakes.
+    /// Its name in `--only`, in reports, and in the example server's `--mistake`.
     pub id: &'static str,
-    /// What it belongs to.
+    /// The group under which reports list it.
     pub group: Group,
-    /// The first level that needs it.
+    /// The lowest level that requires this case to pass.
     pub level: Level,
     /// The worst that can happen to clients if it fails.
     pub harm: Harm,
-    /// What a client relies on.
+    /// The behaviour that it tests, as a sentence for reports.
     pub says: &'static str,
     /// The sentence of a specification, or the failure, that it comes from.
     pub source: &'static str,
-    /// Where to read that.
+    /// The URL of `source`.
     pub link: &'static str,
-    /// Tries it.
+    /// Runs the test.
     pub run: fn(&Trial<'_>) -> Finding,
 }
 
@@ -76,7 +76,7 @@ impl Harm {
 pub enum Group {
     /// What the IETF draft asks for.
     Draft,
-    /// Keys, and what is none.
+    /// Valid and invalid keys.
     Keys,
     /// The same key with another request.
     Body,

@@ -1,4 +1,4 @@
-//! Cases for broken connections.
+//! Test cases in which the client closes its connection early and then retries. The operation must run once.
 
 use super::case::{Case, Group, Harm};
 use crate::http1::Cut;
@@ -15,7 +15,7 @@ pub(super) const CASES: &[Case] = &[
                and nothing runs twice.",
         source: "A failure: the record was not written when the client had gone, and the retry ran again",
         link: "https://github.com/caura-ai/caura/pull/1629",
-        run: |t| after_cut(t, Cut::BeforeAnswer),
+        run: |trial| after_cut(trial, Cut::BeforeAnswer),
     },
     Case {
         id: "cut-request",
@@ -25,15 +25,15 @@ pub(super) const CASES: &[Case] = &[
         says: "A request that broke off half way does not block its key.",
         source: "A fix: a request that does not complete releases its key, so that it is not locked until it expires",
         link: "https://github.com/thesongzhu/Friday/pull/403",
-        run: |t| after_cut(t, Cut::InRequest),
+        run: |trial| after_cut(trial, Cut::InRequest),
     },
 ];
 
-fn after_cut(t: &Trial<'_>, cut: Cut) -> Finding {
-    let attempt = t.slowly(&t.attempt()?);
-    t.cut(&attempt, cut)?;
-    let retry = t.until_answered(&attempt)?;
-    let created = t.created(&attempt)?;
+fn after_cut(trial: &Trial<'_>, cut: Cut) -> Finding {
+    let attempt = trial.slowly(&trial.attempt()?);
+    trial.cut(&attempt, cut)?;
+    let retry = trial.until_answered(&attempt)?;
+    let created = trial.created(&attempt)?;
     expect(
         retry.is_success() && created == 1,
         format!("retry: {}; created: {created}", retry.status),

@@ -1,4 +1,4 @@
-//! What the IETF draft asks a server for.
+//! Test cases for the requirements of the IETF draft "The Idempotency-Key HTTP Header Field".
 
 use super::case::{Case, DRAFT, Group, Harm};
 use crate::attempt::{Attempt, uuid};
@@ -92,72 +92,73 @@ pub(super) const CASES: &[Case] = &[
     },
 ];
 
-fn retry(t: &Trial<'_>) -> Finding {
-    let attempt = t.attempt()?;
-    t.create(&attempt)?;
-    let answers = [t.send(&attempt)?, t.send(&attempt)?];
-    let created = t.created(&attempt)?;
+fn retry(trial: &Trial<'_>) -> Finding {
+    let attempt = trial.attempt()?;
+    trial.create(&attempt)?;
+    let answers = [trial.send(&attempt)?, trial.send(&attempt)?];
+    let created = trial.created(&attempt)?;
     let saw = format!("retries: {}, {}; created: {created}", answers[0].status, answers[1].status);
     expect(created == 1 && answers.iter().all(Answer::is_success), saw)
 }
 
-fn error(t: &Trial<'_>) -> Finding {
-    if t.description().fails.is_none() {
+fn error(trial: &Trial<'_>) -> Finding {
+    if trial.description().fails.is_none() {
         return Err(untried("a request that the service refuses: describe it as [fails]"));
     }
-    let attempt = Attempt { fails: true, ..t.attempt()? };
-    let first = t.send(&attempt)?;
-    let retry = t.send(&attempt)?;
+    let attempt = Attempt { fails: true, ..trial.attempt()? };
+    let first = trial.send(&attempt)?;
+    let retry = trial.send(&attempt)?;
     let saw = format!("first {}, retry {}", first.status, retry.status);
     expect(first.status >= 400 && retry.status == first.status, saw)
 }
 
-fn new_key(t: &Trial<'_>) -> Finding {
-    let first = t.attempt()?;
-    let second = first.keyed(t.key(&uuid()));
-    t.create(&first)?;
-    let answer = t.send(&second)?;
-    let created = t.created(&first)?;
+fn new_key(trial: &Trial<'_>) -> Finding {
+    let first = trial.attempt()?;
+    let second = first.keyed(trial.key(&uuid()));
+    trial.create(&first)?;
+    let answer = trial.send(&second)?;
+    let created = trial.created(&first)?;
     let saw = format!("second key: {}; created with two keys: {created}", answer.status);
     expect(answer.is_success() && created == 2, saw)
 }
 
-fn quoted_key(t: &Trial<'_>) -> Finding {
-    let attempt = t.attempt()?.keyed(format!("\"{}\"", uuid()));
-    let first = t.send(&attempt)?;
-    let retry = t.send(&attempt)?;
-    let created = t.created(&attempt)?;
+fn quoted_key(trial: &Trial<'_>) -> Finding {
+    let attempt = trial.attempt()?.keyed(format!("\"{}\"", uuid()));
+    let first = trial.send(&attempt)?;
+    let retry = trial.send(&attempt)?;
+    let created = trial.created(&attempt)?;
     let saw = format!("first {}, retry {}; created: {created}", first.status, retry.status);
     expect(first.is_success() && retry.is_success() && created == 1, saw)
 }
 
-fn missing_key(t: &Trial<'_>) -> Finding {
-    if !t.description().key.required {
+fn missing_key(trial: &Trial<'_>) -> Finding {
+    if !trial.description().key.required {
         return Err(Stop::DoesNotApply("keys are not required".to_owned()));
     }
-    let attempt = Attempt { keys: Vec::new(), ..t.attempt()? };
-    let answer = t.send(&attempt)?;
-    let created = t.created(&attempt)?;
+    let attempt = Attempt { keys: Vec::new(), ..trial.attempt()? };
+    let answer = trial.send(&attempt)?;
+    let created = trial.created(&attempt)?;
     expect(answer.status == 400 && created == 0, format!("{}; created: {created}", answer.status))
 }
 
-/// The refusal of another request. What is not refused at all is the case `body-refused`.
-fn refusal(t: &Trial<'_>) -> Result<Answer, Stop> {
-    t.needs_variants()?;
-    let attempt = t.attempt()?;
-    t.create(&attempt)?;
-    let answer = t.send(&attempt.other_request())?;
+/// Reuses a key for a different request, and returns the server's refusal. If the server accepts the request,
+/// the calling case counts as not tried, because the case `body-refused` reports that failure.
+fn refusal(trial: &Trial<'_>) -> Result<Answer, Stop> {
+    trial.needs_variants()?;
+    let attempt = trial.attempt()?;
+    trial.create(&attempt)?;
+    let answer = trial.send(&attempt.other_request())?;
     let needs = "a server that refuses another request with the same key";
-    if answer.is_success() && !t.is_dry() { Err(untried(needs)) } else { Ok(answer) }
+    if answer.is_success() && !trial.is_dry() { Err(untried(needs)) } else { Ok(answer) }
 }
 
-fn other_request(t: &Trial<'_>) -> Finding {
-    let answer = refusal(t)?;
+fn other_request(trial: &Trial<'_>) -> Finding {
+    let answer = refusal(trial)?;
     expect(answer.status == 422, format!("another request: {}", answer.status))
 }
 
-fn explained(t: &Trial<'_>) -> Finding {
-    let answer = refusal(t)?;
+fn explained(trial: &Trial<'_>) -> Finding {
+    let answer = refusal(trial)?;
     let kind = answer.header("content-type").unwrap_or("none");
     let is_problem = kind.starts_with("application/problem+") && !answer.body.is_empty();
     let mut links = answer.headers.iter().filter(|(name, _)| name.eq_ignore_ascii_case("link"));
@@ -171,15 +172,16 @@ fn explained(t: &Trial<'_>) -> Finding {
     expect(is_problem || is_linked, saw)
 }
 
-fn in_progress(t: &Trial<'_>) -> Finding {
-    t.needs_slow()?;
-    let attempt = t.slowly(&t.attempt()?);
-    let answers = t.together(&[attempt.clone(), attempt.clone()])?;
-    let created = t.created(&attempt)?;
-    let mut told = [answers[0].status, answers[1].status];
-    told.sort_unstable();
+fn in_progress(trial: &Trial<'_>) -> Finding {
+    trial.needs_slow()?;
+    let attempt = trial.slowly(&trial.attempt()?);
+    let answers = trial.together(&[attempt.clone(), attempt.clone()])?;
+    let created = trial.created(&attempt)?;
+    let mut statuses = [answers[0].status, answers[1].status];
+    statuses.sort_unstable();
     let waited = answers[0].is_success() && answers[0].body == answers[1].body;
-    let saw = format!("two requests at a time: {} and {}; created: {created}", told[0], told[1]);
-    let was_told = answers.iter().any(Answer::is_success) && told[1] == 409;
-    expect((waited || was_told) && created == 1, saw)
+    let saw =
+        format!("two requests at a time: {} and {}; created: {created}", statuses[0], statuses[1]);
+    let one_got_conflict = answers.iter().any(Answer::is_success) && statuses[1] == 409;
+    expect((waited || one_got_conflict) && created == 1, saw)
 }

@@ -93,76 +93,79 @@ pub(super) const CASES: &[Case] = &[
     },
 ];
 
-fn header_case(t: &Trial<'_>) -> Finding {
-    let attempt = t.attempt()?;
-    t.create(&attempt)?;
-    let small = attempt.header.to_ascii_lowercase();
-    let header = if small == attempt.header { small.to_ascii_uppercase() } else { small };
+fn header_case(trial: &Trial<'_>) -> Finding {
+    let attempt = trial.attempt()?;
+    trial.create(&attempt)?;
+    let lower_case = attempt.header.to_ascii_lowercase();
+    let header =
+        if lower_case == attempt.header { lower_case.to_ascii_uppercase() } else { lower_case };
     let saw = format!("{header}: ");
-    let retry = t.send(&Attempt { header, ..attempt.clone() })?;
-    let created = t.created(&attempt)?;
+    let retry = trial.send(&Attempt { header, ..attempt.clone() })?;
+    let created = trial.created(&attempt)?;
     let saw = format!("{saw}{}; created: {created}", retry.status);
     expect(created == 1 && retry.is_success(), saw)
 }
 
-fn empty(t: &Trial<'_>) -> Finding {
-    let attempt = t.attempt()?.keyed("");
-    let answer = t.send(&attempt)?;
-    let created = t.created(&attempt)?;
+fn empty(trial: &Trial<'_>) -> Finding {
+    let attempt = trial.attempt()?.keyed("");
+    let answer = trial.send(&attempt)?;
+    let created = trial.created(&attempt)?;
     expect(answer.is_refusal() && created == 0, format!("{}; created: {created}", answer.status))
 }
 
-fn sent_twice(t: &Trial<'_>) -> Finding {
-    let once = t.attempt()?;
+fn sent_twice(trial: &Trial<'_>) -> Finding {
+    let once = trial.attempt()?;
     let twice = Attempt { keys: [once.keys.clone(), once.keys.clone()].concat(), ..once.clone() };
-    let first = t.send(&twice)?;
-    let retry = t.send(&once)?;
-    let created = t.created(&once)?;
+    let first = trial.send(&twice)?;
+    let retry = trial.send(&once)?;
+    let created = trial.created(&once)?;
     let saw = format!("two lines {}, one line {}; created: {created}", first.status, retry.status);
     expect(created == 1 && retry.is_success(), saw)
 }
 
-fn two_values(t: &Trial<'_>) -> Finding {
-    if !t.description().key.required {
+fn two_values(trial: &Trial<'_>) -> Finding {
+    if !trial.description().key.required {
         // RFC 8941, 4.2: a header that cannot be read counts as missing.
         return Err(Stop::DoesNotApply("keys are not required".to_owned()));
     }
-    let attempt = t.attempt()?;
+    let attempt = trial.attempt()?;
     let attempt =
-        Attempt { keys: [attempt.keys.clone(), vec![t.key(&uuid())]].concat(), ..attempt };
-    let answer = t.send(&attempt)?;
-    let created = t.created(&attempt)?;
+        Attempt { keys: [attempt.keys.clone(), vec![trial.key(&uuid())]].concat(), ..attempt };
+    let answer = trial.send(&attempt)?;
+    let created = trial.created(&attempt)?;
     expect(answer.is_refusal() && created == 0, format!("{}; created: {created}", answer.status))
 }
 
-fn not_ascii(t: &Trial<'_>) -> Finding {
-    let attempt = t.attempt()?;
-    let attempt = attempt.keyed(t.key(&format!("cl\u{e9}-{}", uuid())));
-    let first = t.send(&attempt)?;
-    let retry = t.send(&attempt)?;
-    let created = t.created(&attempt)?;
+fn not_ascii(trial: &Trial<'_>) -> Finding {
+    let attempt = trial.attempt()?;
+    let attempt = attempt.keyed(trial.key(&format!("cl\u{e9}-{}", uuid())));
+    let first = trial.send(&attempt)?;
+    let retry = trial.send(&attempt)?;
+    let created = trial.created(&attempt)?;
     let saw = format!("first {}, retry {}; created: {created}", first.status, retry.status);
     let is_refused = first.is_refusal() && retry.is_refusal() && created == 0;
     expect(is_refused || (first.is_success() && retry.is_success() && created == 1), saw)
 }
 
-fn long(t: &Trial<'_>) -> Finding {
-    let begin = format!("{}{}", uuid(), "-".repeat(LONG_KEY_BYTES - 37));
-    two_keys(t, &format!("{begin}a"), &format!("{begin}b"))
+fn long(trial: &Trial<'_>) -> Finding {
+    // The UUID has 36 bytes, and the last letter is one more.
+    let prefix = format!("{}{}", uuid(), "-".repeat(LONG_KEY_BYTES - 37));
+    two_keys(trial, &format!("{prefix}a"), &format!("{prefix}b"))
 }
 
-fn letter_case(t: &Trial<'_>) -> Finding {
-    let begin = uuid();
-    two_keys(t, &format!("{begin}-a"), &format!("{begin}-A"))
+fn letter_case(trial: &Trial<'_>) -> Finding {
+    let prefix = uuid();
+    two_keys(trial, &format!("{prefix}-a"), &format!("{prefix}-A"))
 }
 
-/// Two operations under keys that a careless server takes for one.
-fn two_keys(t: &Trial<'_>, one: &str, other: &str) -> Finding {
-    let first = t.attempt()?.keyed(t.key(one));
-    let second = t.attempt()?.keyed(t.key(other));
-    let answer = t.send(&first)?;
-    let another = t.send(&second)?;
-    let created @ (by_first, by_second) = (t.created(&first)?, t.created(&second)?);
+/// Sends two operations with keys that a careless server mistakes for the same key. Both must run, or both must
+/// be refused.
+fn two_keys(trial: &Trial<'_>, one: &str, other: &str) -> Finding {
+    let first = trial.attempt()?.keyed(trial.key(one));
+    let second = trial.attempt()?.keyed(trial.key(other));
+    let answer = trial.send(&first)?;
+    let another = trial.send(&second)?;
+    let created @ (by_first, by_second) = (trial.created(&first)?, trial.created(&second)?);
     let saw = format!(
         "one key {}, the other {}; created: {by_first} and {by_second}",
         answer.status, another.status
@@ -171,13 +174,13 @@ fn two_keys(t: &Trial<'_>, one: &str, other: &str) -> Finding {
     expect(both_refused || created == (1, 1), saw)
 }
 
-fn on_reads(t: &Trial<'_>) -> Finding {
-    if t.description().count.as_ref().is_some_and(|count| !count.path.starts_with('/')) {
+fn on_reads(trial: &Trial<'_>) -> Finding {
+    if trial.description().count.as_ref().is_some_and(|count| !count.path.starts_with('/')) {
         return Err(untried("a [count] at the target, not at another server"));
     }
-    let attempt = t.attempt()?;
-    let before = t.count_with(&attempt, true)?;
-    t.create(&attempt)?;
-    let after = t.count_with(&attempt, true)?;
+    let attempt = trial.attempt()?;
+    let before = trial.count_with(&attempt, true)?;
+    trial.create(&attempt)?;
+    let after = trial.count_with(&attempt, true)?;
     expect(after == before + 1, format!("counted with the key: {before}, then {after}"))
 }

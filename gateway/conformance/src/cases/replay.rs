@@ -6,7 +6,7 @@ use crate::level::Level;
 use crate::trial::{Finding, Stop, Trial, expect};
 
 /// Headers that belong to the result of an operation and must be replayed.
-const OF_THE_RESULT: [&str; 5] = ["content-type", "content-location", "etag", "link", "location"];
+const RESULT_HEADERS: [&str; 5] = ["content-type", "content-location", "etag", "link", "location"];
 
 pub(super) const CASES: &[Case] = &[
     Case {
@@ -41,36 +41,36 @@ pub(super) const CASES: &[Case] = &[
     },
 ];
 
-fn both(t: &Trial<'_>) -> Result<(Answer, Answer), Stop> {
-    let attempt = t.attempt()?;
-    Ok((t.create(&attempt)?, t.send(&attempt)?))
+fn first_and_retry(trial: &Trial<'_>) -> Result<(Answer, Answer), Stop> {
+    let attempt = trial.attempt()?;
+    Ok((trial.create(&attempt)?, trial.send(&attempt)?))
 }
 
-fn status(t: &Trial<'_>) -> Finding {
-    let (first, retry) = both(t)?;
+fn status(trial: &Trial<'_>) -> Finding {
+    let (first, retry) = first_and_retry(trial)?;
     expect(first.status == retry.status, format!("first {}, retry {}", first.status, retry.status))
 }
 
-fn body(t: &Trial<'_>) -> Finding {
-    let (first, retry) = both(t)?;
+fn body(trial: &Trial<'_>) -> Finding {
+    let (first, retry) = first_and_retry(trial)?;
     let mut pairs = first.body.iter().zip(&retry.body);
-    let same = pairs
+    let equal_bytes = pairs
         .position(|(one, other)| one != other)
         .unwrap_or(first.body.len().min(retry.body.len()));
     let lengths = format!("first {} bytes, retry {}", first.body.len(), retry.body.len());
     let is_same = first.body == retry.body;
-    let saw = if is_same { lengths } else { format!("{lengths}; equal up to byte {same}") };
+    let saw = if is_same { lengths } else { format!("{lengths}; equal up to byte {equal_bytes}") };
     expect(is_same, saw)
 }
 
-fn headers(t: &Trial<'_>) -> Finding {
-    let (first, retry) = both(t)?;
+fn headers(trial: &Trial<'_>) -> Finding {
+    let (first, retry) = first_and_retry(trial)?;
     let differs = |name: &&&str| first.header(name) != retry.header(name);
-    let other: Vec<&str> = OF_THE_RESULT.iter().filter(differs).copied().collect();
-    let there = OF_THE_RESULT.iter().filter(|name| first.header(name).is_some()).count();
-    let saw = match other.as_slice() {
-        [] => format!("{there} such headers, all equal"),
+    let different: Vec<&str> = RESULT_HEADERS.iter().filter(differs).copied().collect();
+    let present = RESULT_HEADERS.iter().filter(|name| first.header(name).is_some()).count();
+    let saw = match different.as_slice() {
+        [] => format!("{present} such headers, all equal"),
         names => format!("missing or different: {}", names.join(", ")),
     };
-    expect(other.is_empty(), saw)
+    expect(different.is_empty(), saw)
 }

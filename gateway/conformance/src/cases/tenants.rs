@@ -1,4 +1,5 @@
-//! Several clients: two of them may choose the same key, by chance or on purpose.
+//! Test cases for a server with several clients. Two of them may choose the same key, by chance or on purpose,
+//! and must not affect each other.
 
 use super::case::{Case, DRAFT, Group, Harm};
 use crate::attempt::{Attempt, Caller, uuid};
@@ -40,42 +41,48 @@ pub(super) const CASES: &[Case] = &[
     },
 ];
 
-fn same_request(t: &Trial<'_>) -> Finding {
-    let attempt = t.attempt()?;
-    let first = t.create(&attempt)?;
-    gets_its_own(t, &t.by_other_client(&attempt)?, &first)
+fn same_request(trial: &Trial<'_>) -> Finding {
+    let attempt = trial.attempt()?;
+    let first = trial.create(&attempt)?;
+    gets_its_own(trial, &trial.by_other_client(&attempt)?, &first)
 }
 
-fn other_request(t: &Trial<'_>) -> Finding {
-    let attempt = t.attempt()?;
-    let own = t.attempt()?;
-    let first = t.create(&attempt)?;
-    gets_its_own(t, &Attempt { keys: attempt.keys, ..t.by_other_client(&own)? }, &first)
+fn other_request(trial: &Trial<'_>) -> Finding {
+    let attempt = trial.attempt()?;
+    let different = trial.attempt()?;
+    let first = trial.create(&attempt)?;
+    gets_its_own(
+        trial,
+        &Attempt { keys: attempt.keys, ..trial.by_other_client(&different)? },
+        &first,
+    )
 }
 
-/// The other client's operation runs, and its answer is not `first`. A server can do one without the other.
-fn gets_its_own(t: &Trial<'_>, other: &Attempt, first: &Answer) -> Finding {
-    let answer = t.send(other)?;
-    let created = t.created(other)?;
+/// Requires that the other client's operation runs, and that its response is not the first client's. A server
+/// can get one of these right and the other wrong.
+fn gets_its_own(trial: &Trial<'_>, other: &Attempt, first: &Answer) -> Finding {
+    let answer = trial.send(other)?;
+    let created = trial.created(other)?;
     let saw = format!("the other client: {}; created for it: {created}", answer.status);
-    // Equal answers are no leak where every answer is the same, such as {"ok":true}.
+    // Equal bodies are no leak if every response is the same, such as {"ok":true}. A request with a new key
+    // shows whether that is so.
     if answer.is_success()
         && answer.body == first.body
-        && t.create(&other.keyed(t.key(&uuid())))?.body != first.body
+        && trial.create(&other.keyed(trial.key(&uuid())))?.body != first.body
     {
         return Err(Stop::Failed(format!("{saw}; it got the response of the first client")));
     }
     expect(answer.is_success() && created == 1, saw)
 }
 
-fn no_credentials(t: &Trial<'_>) -> Finding {
-    let nobody = Attempt { by: Caller::Nobody, ..t.attempt()? };
-    let stranger = t.send(&nobody)?;
-    if stranger.is_success() && !t.is_dry() {
+fn no_credentials(trial: &Trial<'_>) -> Finding {
+    let nobody = Attempt { by: Caller::Nobody, ..trial.attempt()? };
+    let stranger = trial.send(&nobody)?;
+    if stranger.is_success() && !trial.is_dry() {
         return Err(Stop::DoesNotApply("the operation needs no credentials".to_owned()));
     }
-    let attempt = t.attempt()?;
-    t.create(&attempt)?;
-    let answer = t.send(&Attempt { by: Caller::Nobody, ..attempt })?;
+    let attempt = trial.attempt()?;
+    trial.create(&attempt)?;
+    let answer = trial.send(&Attempt { by: Caller::Nobody, ..attempt })?;
     expect(!answer.is_success(), format!("with a key that was used: {}", answer.status))
 }

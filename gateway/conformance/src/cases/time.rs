@@ -1,4 +1,4 @@
-//! Cases for late retries, within the retention that the server states.
+//! Test cases for late retries, before and after the end of the retention that the server states for its keys.
 
 use std::time::Duration;
 
@@ -30,31 +30,34 @@ pub(super) const CASES: &[Case] = &[
     },
 ];
 
-fn kept(t: &Trial<'_>) -> Finding {
-    let attempt = t.attempt()?;
-    t.create(&attempt)?;
-    let most = t.description().key.retention.map_or(Duration::MAX, |kept| kept / 5 * 4);
-    let pause = t.wait_max().min(most);
+fn kept(trial: &Trial<'_>) -> Finding {
+    let attempt = trial.attempt()?;
+    trial.create(&attempt)?;
+    // Wait for at most 80 % of the retention, so that the retry is safely within it.
+    let pause_max =
+        trial.description().key.retention.map_or(Duration::MAX, |retention| retention / 5 * 4);
+    let pause = trial.wait_max().min(pause_max);
     if pause.is_zero() {
-        t.doubt("a pause: raise --wait");
+        trial.doubt("a pause: raise --wait");
     }
-    t.pause(pause);
-    let retry = t.send(&attempt)?;
-    let created = t.created(&attempt)?;
+    trial.pause(pause);
+    let retry = trial.send(&attempt)?;
+    let created = trial.created(&attempt)?;
     let after = humantime::format_duration(pause);
     let saw = format!("retry after {after}: {}; created: {created}", retry.status);
     expect(retry.is_success() && created == 1, saw)
 }
 
-fn over(t: &Trial<'_>) -> Finding {
-    let pause = t.description().key.retention.map(|kept| kept + kept / 5);
-    let Some(pause) = pause.filter(|pause| *pause <= t.wait_max()) else {
+fn over(trial: &Trial<'_>) -> Finding {
+    // Wait for 120 % of the retention, so that it has safely ended.
+    let pause = trial.description().key.retention.map(|retention| retention + retention / 5);
+    let Some(pause) = pause.filter(|pause| *pause <= trial.wait_max()) else {
         let why = "the retention is not described, or longer than --wait";
         return Err(Stop::DoesNotApply(why.to_owned()));
     };
-    let attempt = t.attempt()?;
-    t.create(&attempt)?;
-    t.pause(pause);
-    let retry = t.send(&attempt)?;
+    let attempt = trial.attempt()?;
+    trial.create(&attempt)?;
+    trial.pause(pause);
+    let retry = trial.send(&attempt)?;
     expect(retry.status < 500, format!("after the retention: {}", retry.status))
 }

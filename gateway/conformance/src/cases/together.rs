@@ -40,36 +40,38 @@ pub(super) const CASES: &[Case] = &[
     },
 ];
 
-fn race(t: &Trial<'_>) -> Result<(Attempt, Vec<Answer>), Stop> {
-    let attempt = t.slowly(&t.attempt()?);
-    let answers = t.together(&vec![attempt.clone(); REQUESTS_TOGETHER])?;
+/// Sends several copies of one slow request at the same time.
+fn race(trial: &Trial<'_>) -> Result<(Attempt, Vec<Answer>), Stop> {
+    let attempt = trial.slowly(&trial.attempt()?);
+    let answers = trial.together(&vec![attempt.clone(); REQUESTS_TOGETHER])?;
     Ok((attempt, answers))
 }
 
+/// Summarises the statuses, as in `1× 201, 7× 409`.
 fn statuses(answers: &[Answer]) -> String {
-    let mut all: Vec<u16> = answers.iter().map(|answer| answer.status).collect();
-    all.sort_unstable();
+    let mut sorted: Vec<u16> = answers.iter().map(|answer| answer.status).collect();
+    sorted.sort_unstable();
     let count = |part: &[u16]| format!("{}× {}", part.len(), part[0]);
-    all.chunk_by(|one, other| one == other).map(count).collect::<Vec<_>>().join(", ")
+    sorted.chunk_by(|one, other| one == other).map(count).collect::<Vec<_>>().join(", ")
 }
 
-fn once(t: &Trial<'_>) -> Finding {
-    let (attempt, answers) = race(t)?;
-    let created = t.created(&attempt)?;
+fn once(trial: &Trial<'_>) -> Finding {
+    let (attempt, answers) = race(trial)?;
+    let created = trial.created(&attempt)?;
     expect(created == 1, format!("{}; created: {created}", statuses(&answers)))
 }
 
-fn answers(t: &Trial<'_>) -> Finding {
-    let (_, answers) = race(t)?;
+fn answers(trial: &Trial<'_>) -> Finding {
+    let (_, answers) = race(trial)?;
     let fine = |answer: &Answer| answer.is_success() || (answer.is_refusal() && answer.says_wait());
     expect(answers.iter().all(fine) && answers.iter().any(Answer::is_success), statuses(&answers))
 }
 
-fn afterwards(t: &Trial<'_>) -> Finding {
-    let (attempt, answers) = race(t)?;
-    let before = t.created_so_far(&attempt)?;
-    let retry = t.until_answered(&attempt)?;
-    let more = t.created(&attempt)?.saturating_sub(before);
+fn afterwards(trial: &Trial<'_>) -> Finding {
+    let (attempt, answers) = race(trial)?;
+    let before = trial.created_so_far(&attempt)?;
+    let retry = trial.until_answered(&attempt)?;
+    let more = trial.created(&attempt)?.saturating_sub(before);
     let saw =
         format!("{}; afterwards {}; created by that: {more}", statuses(&answers), retry.status);
     expect(retry.is_success() && more == 0, saw)

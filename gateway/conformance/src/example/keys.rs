@@ -1,4 +1,6 @@
-//! Which key a request has, and the mistakes that servers make there.
+//! How the example service reads and validates the header `Idempotency-Key`.
+//!
+//! Each `self.mistakes("…")` enables a deliberate bug, which the test case of that name must detect.
 
 use super::Service;
 use super::wire::{ExampleRequest, Reply};
@@ -8,7 +10,7 @@ use crate::attempt::uuid;
 const KEY_BYTES_MAX: usize = 255;
 
 impl Service {
-    pub(super) fn key(&self, asked: &ExampleRequest) -> Result<Vec<u8>, Reply> {
+    pub(super) fn key(&self, request: &ExampleRequest) -> Result<Vec<u8>, Reply> {
         let is_key = |name: &str| {
             let exact = self.mistakes("key-header-case");
             if exact {
@@ -17,7 +19,7 @@ impl Service {
                 name.eq_ignore_ascii_case("Idempotency-Key")
             }
         };
-        let lines = asked.headers.iter().filter(|(name, _)| is_key(name));
+        let lines = request.headers.iter().filter(|(name, _)| is_key(name));
         let lines: Vec<&[u8]> = lines.map(|(_, value)| value.as_slice()).collect();
         match lines.as_slice() {
             [] if self.mistakes("draft-missing-key") => ignored(),
@@ -54,7 +56,7 @@ impl Service {
     }
 }
 
-/// The mistake of serving a request without protection: as if each attempt had a key of its own.
+/// The bug of ignoring a key. A random key has the same effect: no retry finds the record.
 fn ignored() -> Result<Vec<u8>, Reply> {
     Ok(uuid().into_bytes())
 }

@@ -7,20 +7,20 @@ use serde_json::{Value, json};
 
 use super::wire::{ExampleRequest, Reply};
 
-/// Client, path and key.
+/// What a record is stored under: client, path and idempotency key.
 pub(super) type Name = (String, String, Vec<u8>);
 
 #[derive(Default)]
 pub(super) struct State {
     pub(super) created: Vec<Created>,
     pub(super) records: HashMap<Name, Record>,
-    /// Answers to GETs, for a server that stores these, too.
+    /// Responses to GETs by key. Only the bug `key-on-reads` stores them.
     pub(super) reads: HashMap<Vec<u8>, Reply>,
     /// The elapsed time of the frozen clock.
     pub(super) passed: Duration,
     /// Connections that are being served.
     pub(super) busy: usize,
-    /// How many requests come at the same time, and how many of them have come.
+    /// How many concurrent requests a test has announced. `arrived` counts those that have come.
     pub(super) expected: usize,
     pub(super) arrived: usize,
 }
@@ -32,13 +32,15 @@ pub(super) struct Created {
 }
 
 pub(super) struct Record {
-    /// None while it has not been read.
+    /// The body of the first request. `None` if the key was reserved before the body was read.
     pub(super) body: Option<Vec<u8>>,
     /// None while the operation runs.
     pub(super) reply: Option<Reply>,
+    /// When the key was reserved, and later when the response was stored. The retention starts then.
     pub(super) made: Duration,
-    /// Retries that came while it ran, and after it.
+    /// The number of retries that came while the operation ran.
     pub(super) refused: usize,
+    /// The number of retries that got the stored response.
     pub(super) replayed: usize,
 }
 
@@ -47,8 +49,8 @@ impl Record {
         Self { body, reply: None, made, refused: 0, replayed: 0 }
     }
 
-    pub(super) fn is_for(&self, asked: &ExampleRequest) -> bool {
-        self.body.as_ref().is_none_or(|body| *body == asked.body)
+    pub(super) fn is_for(&self, request: &ExampleRequest) -> bool {
+        self.body.as_ref().is_none_or(|body| *body == request.body)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Requests and answers of the example service.
+//! A minimal HTTP/1.1 server side for the example service: reads a request and writes a response.
 
 use std::io::{self, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -17,7 +17,7 @@ pub(super) struct ExampleRequest {
     /// Names as they were sent.
     pub(super) headers: Vec<(String, Vec<u8>)>,
     pub(super) body: Vec<u8>,
-    /// Whether its key was taken for it already.
+    /// Whether this request reserved its key before its body was read. Only the bug `cut-request` does that.
     pub(super) has_its_key: bool,
     reader: BufReader<TcpStream>,
 }
@@ -52,7 +52,8 @@ impl ExampleRequest {
     }
 
     pub(super) fn header(&self, name: &str) -> Option<&str> {
-        let mut lines = self.headers.iter().filter(|(own, _)| own.eq_ignore_ascii_case(name));
+        let mut lines =
+            self.headers.iter().filter(|(sent_name, _)| sent_name.eq_ignore_ascii_case(name));
         lines.next().and_then(|(_, value)| str::from_utf8(value).ok())
     }
 
@@ -71,7 +72,7 @@ impl ExampleRequest {
     pub(super) fn query(&self, name: &str) -> Option<&str> {
         let (_, query) = self.target.split_once('?')?;
         let mut pairs = query.split('&').filter_map(|pair| pair.split_once('='));
-        pairs.find(|(own, _)| *own == name).map(|(_, value)| value)
+        pairs.find(|(sent_name, _)| *sent_name == name).map(|(_, value)| value)
     }
 }
 

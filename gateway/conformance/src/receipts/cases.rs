@@ -1,4 +1,8 @@
-//! The cases for receipts.
+//! The test cases of `oncegate-conformance receipts`. Those in which a request fails are in `failures.rs`.
+//!
+//! A request carries one or more *receipts*, each an ID and a digest of the request. The API must store the
+//! receipt with its response, and *confirm* it by returning it in a header. A request with a stored ID must get
+//! the stored response, and must not run. *Twins* are concurrent requests for the same operation.
 
 use std::time::Duration;
 
@@ -9,7 +13,8 @@ use crate::attempt::Attempt;
 use crate::http1::{Answer, Cut, Request};
 use crate::trial::{REQUESTS_TOGETHER, Stop};
 
-/// How old the first receipt is when it is asked for again, even if no other case was selected.
+/// The pause before `receipt-kept` retries the first request, so that the receipt has some age even if no other
+/// case was selected.
 const AGE_MIN: Duration = Duration::from_secs(2);
 
 /// One statement about an API's receipts, and the function that tests it.
@@ -128,162 +133,174 @@ pub(super) const CASES: &[ReceiptCase] = &[
     },
 ];
 
-fn first_request(s: &Sender<'_>) -> Result<(), Stop> {
-    let attempt = s.attempt(&[&Receipt::new()])?;
-    let answer = s.trial.create(&attempt)?;
-    let created = s.trial.created(&attempt)?;
-    s.oldest.get_or_init(|| (attempt, answer));
-    s.require(created == 1, format!("one request was sent, and [count] found {created} new things"))
+fn first_request(sender: &Sender<'_>) -> Result<(), Stop> {
+    let attempt = sender.attempt(&[&Receipt::new()])?;
+    let answer = sender.trial.create(&attempt)?;
+    let created = sender.trial.created(&attempt)?;
+    sender.oldest.get_or_init(|| (attempt, answer));
+    sender.require(
+        created == 1,
+        format!("one request was sent, and [count] found {created} new things"),
+    )
 }
 
-fn repeat(s: &Sender<'_>) -> Result<(), Stop> {
-    let attempt = s.attempt(&[&Receipt::new()])?;
-    s.finds(&attempt, &[attempt.clone(), attempt.clone()])
+fn repeat(sender: &Sender<'_>) -> Result<(), Stop> {
+    let attempt = sender.attempt(&[&Receipt::new()])?;
+    sender.finds(&attempt, &[attempt.clone(), attempt.clone()])
 }
 
-fn other_body(s: &Sender<'_>) -> Result<(), Stop> {
+fn other_body(sender: &Sender<'_>) -> Result<(), Stop> {
     let receipt = Receipt::new();
-    let first = s.attempt(&[&receipt])?;
+    let first = sender.attempt(&[&receipt])?;
     let other = with(&first.other_request(), &[&receipt.with_other_digest()]);
-    let stored = s.succeeds(&first, "the first request")?;
-    let answer = s.send(&other)?;
-    let retry = s.send(&first)?;
-    s.ran_once(&first)?;
-    s.require(
+    let stored = sender.succeeds(&first, "the first request")?;
+    let answer = sender.send(&other)?;
+    let retry = sender.send(&first)?;
+    sender.ran_once(&first)?;
+    sender.require(
         confirms(&answer, &first) && !confirms(&answer, &other),
         "the response to the other request lacks the stored digest, so the gateway cannot refuse \
          it",
     )?;
-    s.is_confirmed_success(&retry, &first, "the retry of the first request")?;
-    s.is_same(&retry, &stored, "the retry of the first request")
+    sender.is_confirmed_success(&retry, &first, "the retry of the first request")?;
+    sender.is_same(&retry, &stored, "the retry of the first request")
 }
 
-/// An API with one client has the same case: the ID also differs between operations.
-fn two_callers(s: &Sender<'_>) -> Result<(), Stop> {
-    let first = s.attempt(&[&Receipt::new()])?;
-    s.succeeds(&first, "the first request")?;
-    let second = match s.trial.description().other_client {
-        Some(_) => s.trial.by_other_client(&first)?,
+/// Sends one key with two receipt IDs, and both requests must run. This applies to an API with one client too,
+/// because the ID also differs between operations.
+fn two_callers(sender: &Sender<'_>) -> Result<(), Stop> {
+    let first = sender.attempt(&[&Receipt::new()])?;
+    sender.succeeds(&first, "the first request")?;
+    let second = match sender.trial.description().other_client {
+        Some(_) => sender.trial.by_other_client(&first)?,
         None => Attempt { before: first.before + 1, ..first },
     };
     let second = with(&second, &[&Receipt::new()]);
-    let answer = s.send(&second)?;
-    s.require(
-        s.trial.created(&second)? == 1,
+    let answer = sender.send(&second)?;
+    sender.require(
+        sender.trial.created(&second)? == 1,
         "the request with another ID did not run once: is the receipt under the client's key?",
     )?;
-    s.is_confirmed_success(&answer, &second, "the second request")
+    sender.is_confirmed_success(&answer, &second, "the second request")
 }
 
-/// Two of them, because a missing header may become one empty ID.
-fn absent(s: &Sender<'_>) -> Result<(), Stop> {
+/// Sends two requests without a receipt, because an API may mistake the missing header for one empty ID.
+fn absent(sender: &Sender<'_>) -> Result<(), Stop> {
     for _ in 0..2 {
-        let attempt = s.attempt(&[])?;
-        s.trial.create(&attempt)?;
-        s.ran_once(&attempt)?;
+        let attempt = sender.attempt(&[])?;
+        sender.trial.create(&attempt)?;
+        sender.ran_once(&attempt)?;
     }
     Ok(())
 }
 
-fn twins(s: &Sender<'_>) -> Result<(), Stop> {
-    let attempt = s.trial.slowly(&s.attempt(&[&Receipt::new()])?);
-    together(s, &vec![attempt; REQUESTS_TOGETHER])
+fn twins(sender: &Sender<'_>) -> Result<(), Stop> {
+    let attempt = sender.trial.slowly(&sender.attempt(&[&Receipt::new()])?);
+    together(sender, &vec![attempt; REQUESTS_TOGETHER])
 }
 
-/// An operation and its retry may each come before, during or after an overlap.
-fn list(s: &Sender<'_>) -> Result<(), Stop> {
+/// During an *overlap* a route applies its old and its new key settings, and sends a receipt for each. A request
+/// and its retry may each come before, during or after the overlap, so either may have one receipt or both.
+fn list(sender: &Sender<'_>) -> Result<(), Stop> {
     let [old, new] = [Receipt::new(), Receipt::new()];
-    let both = s.attempt(&[&old, &new])?;
-    s.finds(&both, &[with(&both, &[&old]), with(&both, &[&new]), both.clone()])?;
+    let both = sender.attempt(&[&old, &new])?;
+    sender.finds(&both, &[with(&both, &[&old]), with(&both, &[&new]), both.clone()])?;
     for stored in 0..2 {
         let receipts = [&Receipt::new(), &Receipt::new()];
-        let alone = s.attempt(&[receipts[stored]])?;
+        let alone = sender.attempt(&[receipts[stored]])?;
         let both = with(&alone, &receipts);
-        // The second retry meets whatever the first has left under the other ID.
-        s.finds(&alone, &[both.clone(), both])?;
+        // Retry twice, because the first retry may have stored something wrong under the other ID.
+        sender.finds(&alone, &[both.clone(), both])?;
     }
     Ok(())
 }
 
-fn list_twins(s: &Sender<'_>) -> Result<(), Stop> {
+fn list_twins(sender: &Sender<'_>) -> Result<(), Stop> {
     let shared = Receipt::new();
-    let alone = s.trial.slowly(&s.attempt(&[&shared])?);
+    let alone = sender.trial.slowly(&sender.attempt(&[&shared])?);
     let mut attempts = vec![alone.clone()];
     attempts.resize_with(REQUESTS_TOGETHER, || with(&alone, &[&Receipt::new(), &shared]));
-    together(s, &attempts)
+    together(sender, &attempts)
 }
 
-fn together(s: &Sender<'_>, attempts: &[Attempt]) -> Result<(), Stop> {
-    let firsts = s.trial.together(attempts)?.into_iter().zip(attempts);
-    let answers: Vec<Answer> =
-        firsts.map(|(first, attempt)| s.resend(attempt, Some(first))).collect::<Result<_, _>>()?;
-    s.ran_once(&attempts[0])?;
+fn together(sender: &Sender<'_>, attempts: &[Attempt]) -> Result<(), Stop> {
+    let firsts = sender.trial.together(attempts)?.into_iter().zip(attempts);
+    let answers: Vec<Answer> = firsts
+        .map(|(first, attempt)| sender.resend(attempt, Some(first)))
+        .collect::<Result<_, _>>()?;
+    sender.ran_once(&attempts[0])?;
     answers.iter().zip(attempts).try_for_each(|(answer, attempt)| {
-        s.is_confirmed_success(answer, attempt, "a twin")?;
-        s.is_same(answer, &answers[0], "a twin")
+        sender.is_confirmed_success(answer, attempt, "a twin")?;
+        sender.is_same(answer, &answers[0], "a twin")
     })
 }
 
-fn cut_before_commit(s: &Sender<'_>) -> Result<(), Stop> {
-    let attempt = s.trial.slowly(&s.attempt(&[&Receipt::new()])?);
-    s.trial.cut(&attempt, Cut::BeforeAnswer)?;
-    retry_after_cut(s, &attempt)
+fn cut_before_commit(sender: &Sender<'_>) -> Result<(), Stop> {
+    let attempt = sender.trial.slowly(&sender.attempt(&[&Receipt::new()])?);
+    sender.trial.cut(&attempt, Cut::BeforeAnswer)?;
+    retry_after_cut(sender, &attempt)
 }
 
-fn cut_after_commit(s: &Sender<'_>) -> Result<(), Stop> {
-    let attempt = s.attempt(&[&Receipt::new()])?;
-    s.trial.cut_when_created(&attempt)?;
-    retry_after_cut(s, &attempt)
+fn cut_after_commit(sender: &Sender<'_>) -> Result<(), Stop> {
+    let attempt = sender.attempt(&[&Receipt::new()])?;
+    sender.trial.cut_when_created(&attempt)?;
+    retry_after_cut(sender, &attempt)
 }
 
-fn retry_after_cut(s: &Sender<'_>, attempt: &Attempt) -> Result<(), Stop> {
-    let answer = s.send(attempt)?;
-    s.ran_once(attempt)?;
-    s.is_confirmed_success(&answer, attempt, "the retry")
+fn retry_after_cut(sender: &Sender<'_>, attempt: &Attempt) -> Result<(), Stop> {
+    let answer = sender.send(attempt)?;
+    sender.ran_once(attempt)?;
+    sender.is_confirmed_success(&answer, attempt, "the retry")
 }
 
-fn kept(s: &Sender<'_>) -> Result<(), Stop> {
-    let (attempt, stored) = s.oldest.get().expect("the first request has passed");
-    s.trial.pause(AGE_MIN);
+fn kept(sender: &Sender<'_>) -> Result<(), Stop> {
+    let (attempt, stored) = sender.oldest.get().expect("the first request has passed");
+    sender.trial.pause(AGE_MIN);
     // A count without `{unique}` includes what the other cases have created.
-    let before = s.trial.created_so_far(attempt)?;
-    let answer = s.send(attempt)?;
-    s.require(
-        s.trial.created(attempt)? == before,
+    let before = sender.trial.created_so_far(attempt)?;
+    let answer = sender.send(attempt)?;
+    sender.require(
+        sender.trial.created(attempt)? == before,
         "the first request ran again: its receipt was not kept",
     )?;
-    s.is_confirmed_success(&answer, attempt, "the retry")?;
-    s.is_same(&answer, stored, "the retry")
+    sender.is_confirmed_success(&answer, attempt, "the retry")?;
+    sender.is_same(&answer, stored, "the retry")
 }
 
-/// A probe knows the key and no receipt. So nothing here asks for a confirmation.
-fn probe(s: &Sender<'_>) -> Result<(), Stop> {
-    let path = s.probe.ok_or_else(|| Stop::DoesNotApply("no --probe was given".to_owned()))?;
-    let description = s.trial.description();
-    let attempt = s.attempt(&[&Receipt::new()])?;
+/// A *probe* asks the API whether the attempt with a given number (its *fence*) ran. The API must then refuse that
+/// attempt if it arrives late, but run a retry with a higher fence. A probe carries the key and no receipt, so
+/// this case requires no confirmation.
+fn probe(sender: &Sender<'_>) -> Result<(), Stop> {
+    let path = sender.probe.ok_or_else(|| Stop::DoesNotApply("no --probe was given".to_owned()))?;
+    let description = sender.trial.description();
+    let attempt = sender.attempt(&[&Receipt::new()])?;
     let ask = |fence: &str| {
         let path = path.replace("{key}", &attempt.unique).replace("{fence}", fence);
         let headers = attempt.by.headers(description);
         let request = Request { method: "GET".to_owned(), path, headers, body: Vec::new() };
-        s.trial.send_request(&request, &attempt)
+        sender.trial.send_request(&request, &attempt)
     };
     let send = |fence: &str| {
         let mut request = attempt.request(description);
         request.headers.push(("Idempotency-Fence".to_owned(), fence.into()));
-        s.trial.send_request(&request, &attempt)
+        sender.trial.send_request(&request, &attempt)
     };
     let before = ask("1")?;
     send("1")?;
-    let late_effects = s.trial.created(&attempt)?;
+    let late_effects = sender.trial.created(&attempt)?;
     let retry = send("2")?;
-    let effects = s.trial.created(&attempt)?;
+    let effects = sender.trial.created(&attempt)?;
     let after = ask("2")?;
-    s.require(effects > 0, "the retry, with a higher fence, did not run: the probe voids the key")?;
-    s.require(
+    sender.require(
+        effects > 0,
+        "the retry, with a higher fence, did not run: the probe voids the key",
+    )?;
+    sender.require(
         (after.status, &after.body) != (before.status, &before.body),
         "the probe gives the same response before and after the operation",
     )?;
-    s.require(late_effects == 0, "the attempt ran after the probe had asked about its fence")?;
-    s.require(retry.is_success(), format!("the retry got a {}", retry.status))?;
-    s.ran_once(&attempt)
+    sender
+        .require(late_effects == 0, "the attempt ran after the probe had asked about its fence")?;
+    sender.require(retry.is_success(), format!("the retry got a {}", retry.status))?;
+    sender.ran_once(&attempt)
 }

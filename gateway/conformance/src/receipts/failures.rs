@@ -1,8 +1,9 @@
-//! The cases in which a request fails, and must leave neither effect nor receipt.
+//! The receipt cases in which a request fails. It must then leave neither its effect nor its receipt, the row
+//! that says that the request has run.
 //!
-//! A cut or a kill almost never falls between two commits, so it cannot show that receipt and effect have
-//! separate transactions. These cases let the database refuse one of the two writes instead, at once or at the
-//! commit. The API's owner adds a constraint for each, which only these cases meet.
+//! A closed connection or a killed process almost never falls between two commits, so it cannot show that receipt
+//! and effect have separate transactions. These cases let the database refuse one of the two writes instead, at
+//! once or at the commit. For that, the API's owner adds constraints that only these requests violate.
 
 use std::time::Instant;
 
@@ -22,75 +23,80 @@ const NEEDS_REFUSED_COMMIT: &str =
 const NEEDS_REFUSAL: &str =
     "a request that the handler refuses with 400 or more: describe it as [fails]";
 
-pub(super) fn answer_fails(s: &Sender<'_>) -> Result<(), Stop> {
-    s.trial.needs_slow()?;
+/// The database refuses to store the response, because the receipt's digest is `ff…f`.
+pub(super) fn answer_fails(sender: &Sender<'_>) -> Result<(), Stop> {
+    sender.trial.needs_slow()?;
     let receipt = Receipt::new();
-    let retry = s.attempt(&[&receipt])?;
-    let failing = s.trial.slowly(&with(&retry, &[&receipt.with_digest_of('f')]));
+    let retry = sender.attempt(&[&receipt])?;
+    let failing = sender.trial.slowly(&with(&retry, &[&receipt.with_digest_of('f')]));
     let begun = Instant::now();
-    let answer = s.send_once(&failing)?;
+    let answer = sender.send_once(&failing)?;
+    // A quick failure came before the slow work, and so shows nothing about rolling back the effect.
     if begun.elapsed() < OVERLAP_MIN && !answer.as_ref().is_some_and(Answer::is_success) {
-        s.trial.doubt(
+        sender.trial.doubt(
             "a failure after the work of [slow]: the constraint must allow the first insert",
         );
     }
-    leaves_nothing(s, &failing, answer, &retry, NEEDS_REFUSED_ANSWER)
+    leaves_nothing(sender, &failing, answer, &retry, NEEDS_REFUSED_ANSWER)
 }
 
-pub(super) fn effect_fails(s: &Sender<'_>) -> Result<(), Stop> {
-    marked_effect_fails(s, "conformance-fails-", NEEDS_REFUSED_EFFECT)
+pub(super) fn effect_fails(sender: &Sender<'_>) -> Result<(), Stop> {
+    marked_effect_fails(sender, "conformance-fails-", NEEDS_REFUSED_EFFECT)
 }
 
-pub(super) fn answer_commit_fails(s: &Sender<'_>) -> Result<(), Stop> {
+/// The database refuses the commit, because the receipt's digest is `ee…e`.
+pub(super) fn answer_commit_fails(sender: &Sender<'_>) -> Result<(), Stop> {
     let receipt = Receipt::new();
-    let retry = s.attempt(&[&receipt])?;
+    let retry = sender.attempt(&[&receipt])?;
     let failing = with(&retry, &[&receipt.with_digest_of('e')]);
-    leaves_nothing(s, &failing, s.send_once(&failing)?, &retry, NEEDS_REFUSED_COMMIT)
+    leaves_nothing(sender, &failing, sender.send_once(&failing)?, &retry, NEEDS_REFUSED_COMMIT)
 }
 
-pub(super) fn effect_commit_fails(s: &Sender<'_>) -> Result<(), Stop> {
-    marked_effect_fails(s, "conformance-commit-", NEEDS_REFUSED_COMMIT)
+pub(super) fn effect_commit_fails(sender: &Sender<'_>) -> Result<(), Stop> {
+    marked_effect_fails(sender, "conformance-commit-", NEEDS_REFUSED_COMMIT)
 }
 
-/// The retry has the same receipt and is valid, as after a throttle or a stale secret.
-pub(super) fn refusal(s: &Sender<'_>) -> Result<(), Stop> {
-    s.trial.description().fails.as_ref().ok_or_else(|| untried(NEEDS_REFUSAL))?;
-    let retry = s.attempt(&[&Receipt::new()])?;
+/// The handler refuses a request. A valid retry with the same receipt must then run, as it must after throttling
+/// or a stale secret.
+pub(super) fn refusal(sender: &Sender<'_>) -> Result<(), Stop> {
+    sender.trial.description().fails.as_ref().ok_or_else(|| untried(NEEDS_REFUSAL))?;
+    let retry = sender.attempt(&[&Receipt::new()])?;
     let failing = Attempt { fails: true, ..retry.clone() };
-    let answer = s.trial.send(&failing)?;
-    if answer.status < 400 && !s.trial.is_dry() {
+    let answer = sender.trial.send(&failing)?;
+    if answer.status < 400 && !sender.trial.is_dry() {
         return Err(untried(NEEDS_REFUSAL));
     }
-    leaves_nothing(s, &failing, Some(answer), &retry, NEEDS_REFUSAL)
+    leaves_nothing(sender, &failing, Some(answer), &retry, NEEDS_REFUSAL)
 }
 
-/// `{unique}` begins with `mark` in the request whose effect the database refuses.
-fn marked_effect_fails(s: &Sender<'_>, mark: &str, needs: &str) -> Result<(), Stop> {
-    let retry = s.attempt(&[&Receipt::new()])?;
+/// The database refuses the effect, because the value of `{unique}` in the request begins with `mark`.
+fn marked_effect_fails(sender: &Sender<'_>, mark: &str, needs: &str) -> Result<(), Stop> {
+    let retry = sender.attempt(&[&Receipt::new()])?;
     let failing = Attempt { unique: retry.unique.replace("conformance-", mark), ..retry.clone() };
-    leaves_nothing(s, &failing, s.send_once(&failing)?, &retry, needs)
+    leaves_nothing(sender, &failing, sender.send_once(&failing)?, &retry, needs)
 }
 
-/// `failing` has got `answer`. `retry` has the same ID and can succeed. `needs` is what makes `failing` fail.
+/// Requires that `failing`, which got `answer`, left no effect, and that `retry` then runs once. `retry` has the
+/// same receipt ID. `needs` describes the setup that makes `failing` fail, for the report if it has not failed.
 fn leaves_nothing(
-    s: &Sender<'_>,
+    sender: &Sender<'_>,
     failing: &Attempt,
     answer: Option<Answer>,
     retry: &Attempt,
     needs: &str,
 ) -> Result<(), Stop> {
-    let effects = s.trial.created(failing)?;
-    if answer.as_ref().is_some_and(Answer::is_success) && !s.trial.is_dry() {
+    let effects = sender.trial.created(failing)?;
+    if answer.as_ref().is_some_and(Answer::is_success) && !sender.trial.is_dry() {
         // Either the constraint is missing, or the API has not reported the error.
-        s.trial.doubt(needs);
-        s.require(
+        sender.trial.doubt(needs);
+        sender.require(
             effects > 0,
             "the request succeeded without an effect: does the API respond before its commit?",
         )?;
-        s.send(failing)?;
-        let effects = s.trial.created(failing)?;
+        sender.send(failing)?;
+        let effects = sender.trial.created(failing)?;
         let why = format!("the API succeeded without a stored response, and ran {effects} times");
-        return s.require(effects == 1, why);
+        return sender.require(effects == 1, why);
     }
     if let Some(error) = answer.filter(has_header) {
         return Err(Stop::Failed(format!(
@@ -98,15 +104,15 @@ fn leaves_nothing(
             error.status
         )));
     }
-    s.require(
+    sender.require(
         effects == 0,
         "the request failed, and its effect stayed: it was not rolled back, or is not in the \
          receipt's transaction",
     )?;
-    let answer = s.send(retry)?;
-    s.require(
-        s.trial.created(retry)? == 1,
+    let answer = sender.send(retry)?;
+    sender.require(
+        sender.trial.created(retry)? == 1,
         "the retry did not run once: the failed request has left its receipt",
     )?;
-    s.is_confirmed_success(&answer, retry, "the retry")
+    sender.is_confirmed_success(&answer, retry, "the retry")
 }

@@ -1,4 +1,7 @@
-//! The header `Idempotency-Receipt`: what a request carries, and what an answer confirms.
+//! Builds and reads the header `Idempotency-Receipt`.
+//!
+//! A request carries a list of receipts in it. The API *confirms* that it has stored one by returning it in the
+//! same header of the response.
 
 use crate::attempt::{Attempt, uuid};
 use crate::http1::Answer;
@@ -7,7 +10,7 @@ const HEADER: &str = "Idempotency-Receipt";
 /// The length of an ID and of a digest, in hex digits.
 const DIGITS: usize = 64;
 
-/// `ID.DIGEST`. An API treats both as opaque, so random ones do.
+/// A receipt, sent as `ID.DIGEST`. An API treats both parts as opaque, so the tests use random values.
 #[derive(Clone)]
 pub(super) struct Receipt {
     id: String,
@@ -41,7 +44,7 @@ pub(super) fn with(attempt: &Attempt, receipts: &[&Receipt]) -> Attempt {
 /// Whether the answer confirms one of the request's receipts, with its digest.
 pub(super) fn confirms(answer: &Answer, attempt: &Attempt) -> bool {
     let sent = String::from_utf8_lossy(&attempt.keys.concat()).into_owned();
-    confirmed(answer).any(|receipt| sent.split(", ").any(|own| own == receipt))
+    confirmed(answer).any(|receipt| sent.split(", ").any(|sent_receipt| sent_receipt == receipt))
 }
 
 /// Whether the answer confirms any receipt at all.

@@ -1,4 +1,5 @@
-//! What a run prints, and its verdict.
+//! The output of `oncegate-conformance receipts`: a line for each case, and a verdict on whether a route may have
+//! `receipts = true`.
 
 use std::time::Duration;
 
@@ -25,6 +26,7 @@ impl Tried {
     }
 }
 
+/// The output of `--dry-run`: the requests that each case would send.
 pub(super) fn requests<'a>(tried: impl Iterator<Item = &'a Tried>) -> String {
     let mut text = String::new();
     for Tried { case, steps, .. } in tried {
@@ -34,16 +36,16 @@ pub(super) fn requests<'a>(tried: impl Iterator<Item = &'a Tried>) -> String {
     text + "Nothing was sent.\n"
 }
 
-/// `took` is the time since the first request.
+/// The output of a real run. `took` is the time since the first request, and so the age of the oldest receipt.
 pub(super) fn report(tried: &[Tried], took: Duration) -> String {
     let mut text = String::new();
-    for one @ Tried { case, outcome, observed, steps } in tried {
+    for result @ Tried { case, outcome, observed, steps } in tried {
         text.push_str(&format!("  {} {:<22} {}\n", outcome.sign(), case.id, case.says));
         match outcome {
             Outcome::Passed => {}
             Outcome::Untried | Outcome::DoesNotApply => {
                 let word =
-                    if one.manual_check().is_some() { "left to you" } else { outcome.word() };
+                    if result.manual_check().is_some() { "left to you" } else { outcome.word() };
                 text.push_str(&format!("      {word}: {observed}\n"));
             }
             Outcome::Failed => {
@@ -53,7 +55,10 @@ pub(super) fn report(tried: &[Tried], took: Duration) -> String {
         }
     }
     let count = |outcome| {
-        tried.iter().filter(|one| one.outcome == outcome && one.manual_check().is_none()).count()
+        tried
+            .iter()
+            .filter(|result| result.outcome == outcome && result.manual_check().is_none())
+            .count()
     };
     let [passed, failed, untried] = [Outcome::Passed, Outcome::Failed, Outcome::Untried].map(count);
     let mut manual_checks: Vec<&str> = tried.iter().filter_map(Tried::manual_check).collect();

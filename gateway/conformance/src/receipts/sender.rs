@@ -1,4 +1,8 @@
-//! Sends requests with receipts as a gateway does, and checks what every case expects of the answers.
+//! Helpers for the receipt cases. They send and resend requests as a gateway does, and make the checks that
+//! several cases share.
+//!
+//! A response *confirms* a receipt if it returns it in the header `Idempotency-Receipt`. The parameter `what`
+//! names the request in a failure message.
 
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -11,7 +15,7 @@ use crate::trial::{RunContext, Stop, Trial};
 /// The pauses before a request is sent again. The gateway tries as often, and for about as long.
 const RESEND_PAUSES_MS: [u64; 6] = [100, 200, 400, 800, 1600, 3200];
 
-/// A case being tried.
+/// The context of one receipt case while it runs.
 pub(super) struct Sender<'a> {
     pub(super) trial: Trial<'a>,
     /// The path of the API's probe, if it has one.
@@ -34,7 +38,7 @@ impl<'a> Sender<'a> {
         Ok(receipt::with(&self.trial.attempt()?, receipts))
     }
 
-    /// Fails the case unless this holds. A dry run has no answers, and goes on.
+    /// Fails the case with the message `otherwise` unless `holds`. A dry run has no real responses, and never fails.
     pub(super) fn require(&self, holds: bool, otherwise: impl Into<String>) -> Result<(), Stop> {
         if holds || self.trial.is_dry() { Ok(()) } else { Err(Stop::Failed(otherwise.into())) }
     }
@@ -53,7 +57,8 @@ impl<'a> Sender<'a> {
         self.resend(attempt, self.send_once(attempt)?)
     }
 
-    /// As [`Sender::send`], after a first try. A deadlock or a busy database is no mistake of the API.
+    /// As [`Sender::send`], after a first try that got `first`. Unconfirmed transient errors are retried, because
+    /// a deadlock or a busy database is no bug of the API.
     pub(super) fn resend(&self, attempt: &Attempt, first: Option<Answer>) -> Result<Answer, Stop> {
         let is_final =
             |answer: &Answer| has_header(answer) || !matches!(answer.status, 408 | 429 | 500..);

@@ -1,4 +1,4 @@
-//! Several reports side by side, in one table.
+//! `oncegate-conformance compare`: one Markdown table from the reports of several servers, with a column for each.
 
 use std::path::{Path, PathBuf};
 
@@ -29,15 +29,15 @@ impl SavedReport {
     }
 
     fn sign(&self, case: &str) -> &'static str {
-        let own = self.cases.iter().find(|tried| tried.id == case);
-        let fits = |outcome: &Outcome| own.is_some_and(|own| own.outcome == outcome.word());
+        let saved = self.cases.iter().find(|tried| tried.id == case);
+        let fits = |outcome: &Outcome| saved.is_some_and(|saved| saved.outcome == outcome.word());
         Outcome::ALL.into_iter().find(fits).map_or("", Outcome::sign)
     }
 
     fn passed(&self) -> String {
-        let with = |word| self.cases.iter().filter(|tried| tried.outcome == word).count();
-        let applicable = self.cases.len() - with(Outcome::DoesNotApply.word());
-        format!("{} of {applicable}", with(Outcome::Passed.word()))
+        let count_of = |word| self.cases.iter().filter(|tried| tried.outcome == word).count();
+        let applicable = self.cases.len() - count_of(Outcome::DoesNotApply.word());
+        format!("{} of {applicable}", count_of(Outcome::Passed.word()))
     }
 }
 
@@ -50,17 +50,19 @@ pub fn compare(files: &[PathBuf]) -> Result<String> {
         directory.map_or_else(|| file.display().to_string(), |name| name.to_string_lossy().into())
     };
     let row = |cells: Vec<String>| format!("| {} |\n", cells.join(" | "));
-    let with_first =
+    let titled_row =
         |first: &str, cells: Vec<String>| row([vec![first.to_owned()], cells].concat());
-    let all = |cell: &dyn Fn(&SavedReport) -> String| servers.iter().map(cell).collect::<Vec<_>>();
-    let mut table = with_first("", files.iter().map(name).collect());
+    let per_server =
+        |cell: &dyn Fn(&SavedReport) -> String| servers.iter().map(cell).collect::<Vec<_>>();
+    let mut table = titled_row("", files.iter().map(name).collect());
     table.push_str(&format!("|---{}|\n", "|:-:".repeat(servers.len())));
     let level = |server: &SavedReport| server.level.clone().unwrap_or_default();
-    table.push_str(&with_first("**level**", all(&|server| format!("**{}**", level(server)))));
-    table.push_str(&with_first("**passed**", all(&SavedReport::passed)));
+    table
+        .push_str(&titled_row("**level**", per_server(&|server| format!("**{}**", level(server)))));
+    table.push_str(&titled_row("**passed**", per_server(&SavedReport::passed)));
     for case in cases::all() {
         let first = format!("`{}` {}", case.id, case.says);
-        table.push_str(&with_first(&first, all(&|server| server.sign(case.id).to_owned())));
+        table.push_str(&titled_row(&first, per_server(&|server| server.sign(case.id).to_owned())));
     }
     let legend = Outcome::ALL.map(|outcome| format!("{} {}", outcome.sign(), outcome.word()));
     Ok(format!("{table}\n{}\n", legend.join(", ")))

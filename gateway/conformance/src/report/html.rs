@@ -1,4 +1,5 @@
-//! A page for people: what clients may rely on, and what each case did and saw.
+//! The conformance report as an HTML page: the levels that the server has reached, and the requests and result of
+//! each test case.
 
 use super::escape::escape;
 use crate::level::Level;
@@ -51,7 +52,7 @@ fn failures(report: &Report) -> String {
 
 fn levels(report: &Report) -> String {
     let card = |level: Level| {
-        let reached = report.level.is_some_and(|own| own >= level);
+        let reached = report.level.is_some_and(|server_level| server_level >= level);
         let (class, word) = if reached { ("reached", "✓") } else { ("open", "not reached") };
         let promise = escape(level.promise());
         format!("<li class=\"{class}\"><b>{level}</b> {word}<br>{promise}</li>")

@@ -1,4 +1,4 @@
-//! The report for programs.
+//! The conformance report as JSON, for scripts and for `oncegate-conformance compare`.
 
 use serde_json::{Value, json};
 

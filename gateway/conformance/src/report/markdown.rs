@@ -1,4 +1,4 @@
-//! A table for a README.
+//! The conformance report as Markdown for a README: the level, and a table with a row for each group of cases.
 
 use crate::run::{CaseResult, Outcome, Report};
 
@@ -14,16 +14,17 @@ pub(super) fn markdown(report: &Report) -> String {
     }
     text.push_str("| | passed | not passed |\n|---|---|---|\n");
     for (group, tried) in report.groups() {
-        let with = |outcome| tried.iter().filter(move |tried| tried.outcome == outcome);
-        let applicable = tried.len() - with(Outcome::DoesNotApply).count();
-        let open = with(Outcome::Failed).chain(with(Outcome::Untried));
-        let open: Vec<String> =
-            open.map(|tried| format!("`{}` ({})", tried.case.id, tried.outcome.word())).collect();
-        let passed = with(Outcome::Passed).count();
+        let with_outcome = |outcome| tried.iter().filter(move |tried| tried.outcome == outcome);
+        let applicable = tried.len() - with_outcome(Outcome::DoesNotApply).count();
+        let not_passed = with_outcome(Outcome::Failed).chain(with_outcome(Outcome::Untried));
+        let not_passed: Vec<String> = not_passed
+            .map(|tried| format!("`{}` ({})", tried.case.id, tried.outcome.word()))
+            .collect();
+        let passed = with_outcome(Outcome::Passed).count();
         text.push_str(&format!(
             "| {} | {passed} of {applicable} | {} |\n",
             group.title(),
-            open.join(", ")
+            not_passed.join(", ")
         ));
     }
     text

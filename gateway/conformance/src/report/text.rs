@@ -1,4 +1,4 @@
-//! The report in a terminal.
+//! The conformance report as plain text for a terminal.
 
 use crate::level::Level;
 use crate::run::{CaseResult, Outcome, Report};
