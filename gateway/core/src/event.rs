@@ -1,8 +1,11 @@
-//! The events of the protocol, and their verdicts.
+//! The events of the reservation protocol, and their verdicts.
+//!
+//! An *event* is a command that a gateway sends to the store about one key, such as "reserve" or "finish". Its
+//! *verdict* is the store's reply. `transition.rs` computes it.
 //!
 //! Each event has its own struct and its own verdict enum, so a caller of `reserve` cannot get a
 //! verdict of `renew`. [`Event`] and [`Verdict`] wrap them for code that handles any event: the
-//! stores, the model and the random histories.
+//! stores, and the tests that check the protocol with a model or with random histories.
 
 use std::sync::Arc;
 use std::time::Duration;

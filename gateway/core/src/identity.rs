@@ -82,7 +82,7 @@ pub(crate) fn frame_identity(
 /// Lower-case hexadecimal digits.
 pub fn hex(bytes: &[u8]) -> String {
     // Runs twice for each request. Without a lookup table the compiler can vectorise the loop.
-    let digit = |four: u8| four + if four < 10 { b'0' } else { b'a' - 10 };
+    let digit = |nibble: u8| nibble + if nibble < 10 { b'0' } else { b'a' - 10 };
     let mut text = vec![0; 2 * bytes.len()];
     for (pair, byte) in text.as_chunks_mut().0.iter_mut().zip(bytes) {
         *pair = [digit(byte >> 4), digit(byte & 15)];

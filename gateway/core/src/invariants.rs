@@ -1,7 +1,8 @@
-//! The rules R1 to R7 as named predicates over one step of the protocol.
+//! The safety rules R1 to R7 of the reservation protocol, as predicates for tests. The crate's documentation lists
+//! the rules. A *step* applies one event to one record.
 //!
-//! Property tests, the model and the store tests check them after every step; R1 over a whole
-//! history is counted by [`Executions`].
+//! Property tests, the model and the store tests check the rules after every step. R1 also needs a count over a
+//! whole history, which [`Executions`] keeps.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -83,8 +84,8 @@ pub fn sent_is_never_taken_over(step: &Step<'_>) -> bool {
     match &record.state {
         State::Claimed { .. } => true,
         State::Dispatched { lease_until } => {
-            let same = record.claim.owner == reserve.owner;
-            !step.proceeds() || same || (opted_in && step.now >= *lease_until)
+            let is_same_owner = record.claim.owner == reserve.owner;
+            !step.proceeds() || is_same_owner || (opted_in && step.now >= *lease_until)
         }
         State::Unknown { .. } => !step.proceeds() || opted_in,
         State::Completed { .. } | State::Tombstone { .. } | State::Expired { .. } => {
@@ -104,7 +105,7 @@ pub fn replay_is_the_record(step: &Step<'_>) -> bool {
         ReserveVerdict::Replay { answer, .. } => {
             same_request
                 && step.live_before().is_some_and(|record| {
-                    matches!(&record.state, State::Completed { answer: kept, .. } if kept == answer)
+                    matches!(&record.state, State::Completed { answer: stored, .. } if stored == answer)
                 })
         }
         ReserveVerdict::Proceed { .. }
@@ -133,7 +134,7 @@ pub fn fences_rise(step: &Step<'_>) -> bool {
 /// R4: a write with a different claim does not change a live record.
 pub fn stale_owner_changes_nothing(step: &Step<'_>) -> bool {
     let Some(record) = step.live_before() else { return true };
-    let mine = match step.event {
+    let is_from_owner = match step.event {
         Event::Reserve(_) | Event::Resolve(_) => return true,
         Event::Dispatch(event) => event.claim == record.claim,
         Event::Renew(event) => event.claim == record.claim,
@@ -144,7 +145,7 @@ pub fn stale_owner_changes_nothing(step: &Step<'_>) -> bool {
                 && event.fence.is_none_or(|fence| fence == record.claim.fence)
         }
     };
-    mine || step.after == step.before
+    is_from_owner || step.after == step.before
 }
 
 /// R5: a completed record or a tombstone does not change until its retention ends or an operator

@@ -1,4 +1,5 @@
-//! What an answer of the upstream says about the operation.
+//! What a response of the upstream means for its key: store the response, release the key so that a retry runs,
+//! or treat the outcome as unknown.
 
 /// The meaning of an upstream answer, as decided by its status, a table or a plugin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -1,7 +1,8 @@
-//! All proofs by which a key is freed or a request is sent again. Without one, the outcome is unknown.
+//! All reasons for which the gateway may free a key or send a request again. Each is a *proof* that this does not
+//! run the operation twice. Without one, the outcome is unknown.
 //!
 //! The table in `docs/reference/proofs.md` is this list; a test compares the two. Code that frees a key
-//! after an answer, or that sends a request again, must name its [`Proof`].
+//! after a response, or that sends a request again, must name its [`Proof`].
 
 use crate::meaning::Meaning;
 

@@ -1,4 +1,5 @@
-//! What a store holds for one identity.
+//! The record that a store holds for one idempotency key, and its states. It is stored under an *identity*, a hash
+//! of operation, caller and key.
 //!
 //! These are domain types. The store crate defines and versions the stored bytes, so each can
 //! change without the other.

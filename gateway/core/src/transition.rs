@@ -1,9 +1,11 @@
-//! The whole protocol: `(now, record, event) -> (what to write, verdict)`.
+//! The state machine of the reservation protocol: `(now, record, event) -> (what to write, verdict)`.
 //!
-//! Pure and total. The embedded store runs it directly; the Redis scripts mirror it, and a test
-//! drives both with the same random histories. The rule that everything else serves: **a record
-//! that may have been sent upstream is never taken over**, unless the route says that its
-//! upstream honours the forwarded key. A lease only decides how soon an abandoned key is seen.
+//! The crate's documentation has a diagram of the states. The functions are pure, and handle every event in every
+//! state. The embedded store calls them directly. The Redis scripts mirror them, and a test drives both with the
+//! same random histories.
+//!
+//! The main rule: **a record that may have been sent upstream is never taken over**, unless the route says that
+//! its upstream honours the forwarded key. A lease only decides how soon an abandoned key is noticed.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -120,6 +122,8 @@ pub fn reserve(now: Timestamp, record: Option<&Record>, event: &Reserve) -> (Nex
     }
 }
 
+/// Writes a new reservation. Its fence is above `previous`, and at least the current time, so that it also rises
+/// if the store has lost the previous record.
 fn grant(now: Timestamp, previous: Option<Fence>, event: &Reserve) -> (Next, ReserveVerdict) {
     let fence = Fence(previous.map_or(0, |fence| fence.0.saturating_add(1)).max(now.0));
     let lease_until = now.after(event.lease);
@@ -144,8 +148,8 @@ fn busy(now: Timestamp, record: &Record, lease_until: Timestamp) -> ReserveVerdi
     }
 }
 
-/// The outcome has been unknown since the lease ended, however late a retry notices it. The expiry moves
-/// only if the route's retention has grown.
+/// Marks a record whose lease has ended as unknown. It counts as unknown from the end of the lease, however late a
+/// retry notices it. The expiry moves only if the route's retention has grown.
 fn abandon(record: &Record, lease_until: Timestamp, retention: Duration) -> (Next, ReserveVerdict) {
     let reason = UnknownReason::LeaseOver;
     let next = Next::Write(Record {
@@ -268,7 +272,7 @@ pub fn finish(now: Timestamp, record: Option<&Record>, event: &Finish) -> (Next,
         State::Claimed { .. }
         | State::Dispatched { .. }
         | State::Unknown { reason: UnknownReason::LeaseOver, .. } => true,
-        // Written again, it would move the record's times, and bring back an answer that was erased.
+        // Ignore a repeated unknown ending: it would move the record's times, and bring back an erased response.
         State::Unknown { .. } => !matches!(event.ending, Ending::Unknown { .. }),
         State::Tombstone { reason: TombstoneReason::Resolved, .. } => {
             matches!(event.ending, Ending::Completed(_))
@@ -304,9 +308,9 @@ pub fn release(now: Timestamp, record: Option<&Record>, event: &Release) -> (Nex
     let Some(record) = live(now, record) else {
         return (Next::Keep, ReleaseVerdict::Released);
     };
-    let mine = record.claim.owner == event.owner
+    let is_from_owner = record.claim.owner == event.owner
         && event.fence.is_none_or(|fence| fence == record.claim.fence);
-    if !mine {
+    if !is_from_owner {
         return (Next::Keep, ReleaseVerdict::Superseded);
     }
     match record.state {

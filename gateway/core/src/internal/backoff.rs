@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// A delay that doubles up to a limit. To start over, assign the first value again.
+/// A delay that doubles up to a limit. To start over, replace it with a copy of the initial `Backoff`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Backoff {
     delay: Duration,

@@ -1,9 +1,16 @@
-//! What one caller has been told, and whether it has acted since. This decides when a request with a derived
-//! key is a deliberate repeat, and not a duplicate.
+//! A list for each caller: which responses were delivered to it, and whether it has sent another write since.
 //!
-//! The list holds only facts that stay true, each about one execution. So a list that is lost, cut, unreadable
-//! or out of date only lacks evidence, and the request is a duplicate. "The caller's latest request" would be
-//! simpler, but after one failed write it would name an earlier request, and a double click would run twice.
+//! If a key is derived from a request's content, a deliberate repeat has the same key as a duplicate. This list
+//! tells them apart for two route settings:
+//!
+//! - `only_consecutive`: in "revoke, grant, revoke", the second revoke runs, because another write came between.
+//! - `keep_undelivered`: a response that reached no client is kept for longer. Once it is delivered, the usual
+//!   retention begins, and an equal request after that runs.
+//!
+//! The list holds only facts that stay true, each about one execution. So a list that is lost, truncated,
+//! unreadable or out of date only lacks evidence, and the request counts as a duplicate. Storing only the caller's
+//! latest request would be simpler. But after one failed write to the store, that would name an earlier request,
+//! and a double click would run twice.
 
 use std::time::Duration;
 
@@ -11,10 +18,10 @@ use super::evidence::Evidence;
 use crate::record::{Record, State};
 use crate::time::{Timestamp, micros};
 
-/// The executions in one list. Beyond it, the oldest is forgotten.
+/// The maximum number of executions in one list. Beyond it, the oldest is forgotten.
 const ENTRIES_MAX: usize = 256;
 const VERSION: u8 = 1;
-/// The execution, when it is forgotten, the kind of [`Delivery`], and its time.
+/// A stored entry has the execution's id, `forget_at`, a letter for the kind of [`Delivery`], and its time.
 const ENTRY_BYTES: usize = size_of::<ExecutionId>() + 8 + 1 + 8;
 
 /// The part of an owner token that all records of one execution share.
@@ -27,14 +34,14 @@ pub struct Deliveries(Vec<Entry>);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Entry {
     execution: ExecutionId,
-    /// By a gateway's clock. It only bounds the list.
+    /// When the entry is dropped, by a gateway's clock. It only limits the size of the list.
     forget_at: Timestamp,
     delivery: Delivery,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Delivery {
-    /// No client was there, so the record is kept for longer than this, its usual retention.
+    /// No client got the response, so the record is kept for longer than its usual `retention`.
     Pending { retention: Duration },
     /// A client was handed the answer.
     Done {
@@ -56,21 +63,22 @@ impl Deliveries {
     /// The stored form without what is forgotten at `now`, and how long to keep it. `None` if nothing is left.
     pub fn to_stored(&self, now: Timestamp) -> Option<(Vec<u8>, Duration)> {
         let live = || self.0.iter().filter(|entry| now < entry.forget_at);
-        let kept = live().map(|entry| entry.forget_at).max()?.since(now);
+        let keep_for = live().map(|entry| entry.forget_at).max()?.since(now);
         Some((
             [VERSION].into_iter().chain(live().copied().flat_map(Entry::to_bytes)).collect(),
-            kept,
+            keep_for,
         ))
     }
 
-    /// The answer of `execution` has no client, and is kept for longer than `retention`.
+    /// Notes that no client got the response of `execution`, and that it is kept for longer than `retention`.
     pub fn postpone(&mut self, execution: ExecutionId, retention: Duration, forget_at: Timestamp) {
         if self.find(&execution).is_none() {
             self.push(Entry { execution, forget_at, delivery: Delivery::Pending { retention } });
         }
     }
 
-    /// A client is handed the answer of `execution`. `now` is the store's time, if a replay has shown it.
+    /// Notes that a client is handed the response of `execution`. `now` is the store's time, which is known only
+    /// if the response is a replay.
     pub fn deliver(
         &mut self,
         execution: ExecutionId,
@@ -89,8 +97,8 @@ impl Deliveries {
         }
     }
 
-    /// The caller has sent a write, which found the list `seen` when it arrived. It follows only the answers
-    /// that had been delivered by then.
+    /// Notes that the caller has sent another write. `seen` is the list as it was when that write arrived. Only
+    /// the responses that had been delivered by then are marked as followed.
     pub fn follow(&mut self, seen: &Self) {
         for entry in &mut self.0 {
             if let Delivery::Done { is_followed, .. } = &mut entry.delivery {
@@ -114,8 +122,8 @@ impl Deliveries {
         })
     }
 
-    /// Why `record`, which `execution` has left, gives way to an equal request that found this list when it
-    /// arrived. `now` is the store's time.
+    /// The reason to remove `record`, the result of `execution`, so that an equal request can run. `None` if that
+    /// request is a duplicate. `self` is the list as it was when the request arrived, and `now` is the store's time.
     pub fn evidence(
         &self,
         execution: &ExecutionId,

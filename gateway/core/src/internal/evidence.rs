@@ -1,10 +1,15 @@
-//! Decides whether a key is freed by somebody who does not hold its reservation.
+//! Decides whether there is enough evidence to free a key, so that its request can run again. This is for anyone
+//! but the holder of the reservation: an operator, a probe, or a later request.
 //!
-//! A probe's 404 and a row that an export lacks are both an absence. An absence proves that a request never
-//! ran only if it is about the key that was sent, was observed after the request can last have been under
-//! way, and today's policy still believes the source. [`free`] checks that, for every source alike.
+//! A *probe* asks the upstream whether a key ran. An *export* is an operator's list of the keys that the upstream
+//! has executed. A probe's 404, or a key that an export lacks, proves that a request never ran only if:
 //!
-//! The gateway's store accepts only a [`CheckedResolve`], and only [`free`] makes one that removes a record.
+//! - it is about the key that the upstream got;
+//! - it was observed after the last moment at which the request could still be running;
+//! - the current policy still trusts that source.
+//!
+//! [`free`] checks this for every source. The gateway's store accepts only a [`CheckedResolve`], and only [`free`]
+//! makes one that removes a record.
 
 use std::time::Duration;
 
@@ -40,7 +45,7 @@ pub enum End {
     Known,
 }
 
-/// What a record's label says about the key.
+/// What a record's *label* says about the key. The label is stored with the record, and has a digest of the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SentKey {
     /// The gateway sent this key upstream.
@@ -54,13 +59,14 @@ pub enum SentKey {
 /// Why somebody wants a key freed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Evidence {
-    /// The upstream has answered a probe with "never happened", and has found a success in the same round.
+    /// The upstream has answered a probe with "never happened". In the same round it has found a key that is known
+    /// to have succeeded, which shows that the probe works.
     Probe {
         /// The key in the question.
         key: AskedKey,
         /// When the question was sent, by the store's clock, or an earlier time.
         asked_at: Timestamp,
-        /// The generation of the policy that made the question.
+        /// The generation (the number of the loaded policy) under which the probe was sent.
         generation: u64,
     },
     /// An export of the upstream's executions lacks the key.
@@ -71,7 +77,7 @@ pub enum Evidence {
         since: Timestamp,
         /// The export has every execution up to this time.
         until: Timestamp,
-        /// The operator's word on how long the upstream may have worked after the outcome became unknown.
+        /// The operator's statement of how long the upstream may have worked after the outcome became unknown.
         /// It replaces the times of the policy.
         after: Option<Duration>,
     },
@@ -99,7 +105,7 @@ pub struct AskedKey {
     pub needs_no_label: bool,
 }
 
-/// What today's policy says about the operation. The default is that of an operation without a route.
+/// What the current policy says about the operation. The default is for an operation without a route.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Rules {
     /// The generation of the policy.
@@ -123,7 +129,7 @@ pub enum Doubt {
     NoLabel,
     /// The upstream did not get the key that was asked about.
     NotSent,
-    /// The evidence was obtained under another policy, or today's policy does not use this source.
+    /// The evidence was obtained under another policy, or the current policy does not use this source.
     PolicyChanged,
     /// The record shows only the latest attempt, and an earlier one may have run.
     MayBeRepeated,
@@ -140,8 +146,8 @@ pub struct CheckedResolve {
     proof: Option<Proof>,
 }
 
-/// Frees the key of the reservation `fence`, if the evidence holds against its record and today's policy.
-/// Read `execution` and `rules` after the evidence has come.
+/// Returns the event that frees the key of the reservation `fence`, if the evidence holds against its record and
+/// the current policy. The caller must read `execution` and `rules` after it has obtained the evidence.
 pub fn free(
     evidence: &Evidence,
     fence: Option<Fence>,
@@ -200,12 +206,13 @@ pub fn free(
     Ok(CheckedResolve { event, proof: Some(proof) })
 }
 
-/// Whether a probe for `key` is a question about this execution. The upstream denies any other key.
+/// Checks that a probe for `key` asks about this execution. For any other key, the upstream would say "never
+/// happened" even if the request ran.
 pub fn may_ask(key: AskedKey, execution: &Execution, rules: &Rules) -> Result<(), Doubt> {
     match execution.sent {
         SentKey::Forwarded(sent) => require(sent == key.digest, Doubt::NotSent),
-        SentKey::NotForwarded(own) => {
-            require(own == key.digest && !rules.forwards_keys, Doubt::NotSent)
+        SentKey::NotForwarded(stored) => {
+            require(stored == key.digest && !rules.forwards_keys, Doubt::NotSent)
         }
         SentKey::NoLabel => require(key.needs_no_label, Doubt::NoLabel),
     }
@@ -221,7 +228,8 @@ fn require(holds: bool, doubt: Doubt) -> Result<(), Doubt> {
 }
 
 impl Execution {
-    /// A dispatched record counts as unknown. The store changes it only if its lease is over.
+    /// The execution of `record`. A dispatched record counts as unknown even while its lease runs. That is safe,
+    /// because the store resolves such a record only after the lease has ended.
     pub fn of(record: &Record, sent: SentKey) -> Self {
         let end = match record.state {
             State::Dispatched { lease_until: at }
@@ -238,8 +246,8 @@ impl Execution {
         Self { fence, reserved_at: record.reserved_at, end, sent }
     }
 
-    /// From when the request is no longer under way, if an owner waits for `timeout`, and the upstream
-    /// works for at most `after` without its client. An owner sends only while it has its lease.
+    /// The time from which the request can no longer be running. Its owner waits for at most `timeout`, and the
+    /// upstream works for at most `after` without its client. An owner sends only while it has its lease.
     fn quiet_from(&self, timeout: Duration, after: Duration) -> Option<Timestamp> {
         match self.end {
             End::HungUp(at) => Some(at.after(after)),

@@ -1,4 +1,4 @@
-//! Framing for values that come in pieces, because they are too large to be joined.
+//! The length framing of `crate::frame`, for hashing a value that comes in pieces and is too large to join.
 
 use crate::key::{Key, Operation};
 
@@ -7,7 +7,8 @@ pub fn part_head(tag: &str, length: Option<usize>, sink: &mut impl FnMut(&[u8]))
     crate::frame::part_head(tag, length, sink);
 }
 
-/// As [`Identity::frame`](crate::Identity::frame), with a function that writes the scope. It is called twice.
+/// As [`Identity::frame`](crate::Identity::frame), with a function that writes the scope. That function is called
+/// twice: first to measure the scope, because its length is written before it.
 pub fn frame_identity(
     namespace: &str,
     operation: &Operation,

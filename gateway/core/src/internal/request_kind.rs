@@ -1,12 +1,15 @@
 //! The kind of a request: its method and its path without ids, such as `POST /accounts/{id}/top-up`.
 //!
-//! An export of one table has only some kinds. An id that is taken for a name only leaves a key unknown, but a
-//! name that is taken for an id could free one. So few segments count as ids. Labels store a digest of the kind.
+//! A record's label stores a digest of the kind. `oncegate keys reconcile` frees keys that are missing from an
+//! export of the upstream's executions, and an export of one table covers only some kinds of requests.
+//!
+//! Mistaking an id for a name only leaves an outcome unknown. Mistaking a name for an id merges two kinds, and
+//! could free a key wrongly. So few path segments count as ids.
 
-/// Names such as `v1beta2` and `x509` have fewer digits.
+/// A segment that is not all digits needs this many to count as an id. Names such as `v1beta2` and `x509` have fewer.
 const ID_DIGITS_MIN: usize = 4;
 
-/// `path` may also be a pattern, whose parameters count as ids.
+/// The kind of a request. `path` may also be a route's pattern, whose parameters count as ids.
 pub fn kind_of(method: &str, path: &str) -> String {
     // Java's servers put the session id after `;`.
     let path = path.split(';').next().unwrap_or_default();
