@@ -1,4 +1,4 @@
-//! The admin server: `/metrics`, `/livez` and `/readyz`.
+//! The HTTP server for monitoring `oncegate-events`: `/metrics`, `/livez` and `/readyz`.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -49,7 +49,7 @@ pub(crate) async fn serve(
 }
 
 fn respond(path: &str, metrics: &Metrics, is_stopping: bool) -> Response<Full<Bytes>> {
-    let (status, kind, body) = match path {
+    let (status, content_type, body) = match path {
         "/livez" => (StatusCode::OK, "text/plain", "ok\n".to_owned()),
         "/readyz" if is_stopping => {
             (StatusCode::SERVICE_UNAVAILABLE, "text/plain", "stopping\n".to_owned())
@@ -59,8 +59,8 @@ fn respond(path: &str, metrics: &Metrics, is_stopping: bool) -> Response<Full<By
             reasons => (StatusCode::SERVICE_UNAVAILABLE, "text/plain", reasons),
         },
         "/metrics" => {
-            let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
-            (StatusCode::OK, kind, metrics.encode())
+            let content_type = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+            (StatusCode::OK, content_type, metrics.encode())
         }
         _ => {
             let known = "/metrics, /livez and /readyz are here\n".to_owned();
@@ -69,6 +69,8 @@ fn respond(path: &str, metrics: &Metrics, is_stopping: bool) -> Response<Full<By
     };
     let mut response = Response::new(Full::new(Bytes::from(body)));
     *response.status_mut() = status;
-    response.headers_mut().insert(header::CONTENT_TYPE, http::HeaderValue::from_static(kind));
+    response
+        .headers_mut()
+        .insert(header::CONTENT_TYPE, http::HeaderValue::from_static(content_type));
     response
 }

@@ -1,7 +1,10 @@
-//! The attempts in one assigned partition, from which its [offset note](crate::offset_note) is made.
+//! Tracks which records of one Kafka partition may already have had an effect, and since when.
+//!
+//! The consumer stores a summary with each committed offset: the [offset note](crate::offset_note). From it, the
+//! next owner of the partition learns which records are unsafe to send once the gateway has forgotten their keys.
 //!
 //! A note is small, so it loses detail. Each such loss makes a record seem older, or more likely to
-//! have run, and never the opposite. It can also lose the fact that a record has a dead letter.
+//! have run, and never the opposite. A note can also lose the fact that a record has a dead letter.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, SystemTime};
@@ -10,23 +13,25 @@ use crate::history::{History, Retention};
 use crate::letter_list::LetterList;
 use crate::offset_note::{OffsetNote, OffsetSet, Sent};
 
-/// Attempts within this time share one entry.
+/// Attempts that begin within this time share one entry of `Attempts::ended`.
 const PERIOD: Duration = Duration::from_secs(10);
-/// Later attempts join the last entry, which only makes them seem older.
+/// The maximum number of such entries. Further attempts join the last one, which only makes them seem older.
 const PERIODS_MAX: usize = 1_024;
 
-/// It can be made only from the previous owner's note.
+/// The delivery attempts in one assigned partition. It has no default: it must start from the previous owner's note.
 #[derive(Debug)]
 pub(crate) struct Attempts {
+    /// The note that the previous owner of the partition has committed.
     inherited: OffsetNote,
-    /// By offset.
+    /// The attempts in progress, by offset.
     running: BTreeMap<i64, Sent>,
-    /// Those that may have had an effect, the oldest first.
+    /// The finished attempts that may have had an effect, the oldest first.
     ended: VecDeque<Sent>,
     /// The queued records that have had no effect.
     not_run: BTreeSet<i64>,
+    /// The records that only an operator may send again, because the gateway might not recognise the repeat.
     needs_check: OffsetSet,
-    /// Including those of previous owners.
+    /// The records that have a dead letter, including those that previous owners have written.
     pub(crate) letters: LetterList,
     /// The offset after the last record that was queued.
     queued_to: i64,
@@ -66,7 +71,7 @@ impl Attempts {
         self.running.insert(offset, Sent { since: now, end: offset + 1, retention });
     }
 
-    /// Does nothing unless an attempt has begun.
+    /// Ends the attempt for a record, whose history is now `history`. Does nothing unless an attempt has begun.
     pub(crate) fn end(&mut self, offset: i64, history: History) {
         let Some(sent) = self.running.remove(&offset) else { return };
         if !history.may_have_run() {
@@ -84,20 +89,23 @@ impl Attempts {
         }
     }
 
-    /// The note for the offset `next`, without its topic. It forgets the records before that offset.
+    /// The note to commit with the offset `next`. The caller adds the topic. Records before `next` are finished,
+    /// so they are forgotten here.
     pub(crate) fn note(&mut self, next: i64) -> OffsetNote {
         self.ended.retain(|sent| next < sent.end);
         self.needs_check = OffsetSet::first_of(self.needs_check.starting_at(next));
         let letters = self.letters.noted_from(next);
         let inherited = self.inherited.sent.filter(|sent| next < sent.end);
-        let all = inherited.iter().chain(&self.ended).chain(self.running.values()).copied();
-        let Some(mut sent) = all.filter(|sent| next < sent.end).reduce(Sent::union) else {
+        let attempts = inherited.iter().chain(&self.ended).chain(self.running.values()).copied();
+        let Some(mut sent) = attempts.filter(|sent| next < sent.end).reduce(Sent::union) else {
             return OffsetNote { letters, ..OffsetNote::default() };
         };
         if let Some(inherited) = inherited {
             // The retention may have been raised since, which does not extend the earlier records.
             sent.retention = sent.retention.shorter(inherited.retention);
         }
+        // `sent` covers all offsets below its end. List the exceptions: queued records without an effect, and
+        // records that are not read yet and that the previous owner listed as not run.
         let queued = self.not_run.range(next..sent.end).map(|offset| *offset..offset + 1);
         let unread = self.inherited.not_run.starting_at(self.queued_to.max(next));
         OffsetNote {

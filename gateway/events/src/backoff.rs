@@ -1,4 +1,4 @@
-//! Exponential backoff after failures.
+//! The delay before an event is retried: one second at first, doubling with each failure up to five minutes.
 
 use std::time::Duration;
 

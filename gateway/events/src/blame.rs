@@ -1,9 +1,12 @@
-//! Decides whose fault a failure is, and what the job does about it. Only an event's own fault sets it
-//! aside.
+//! Decides what a job (a relay or a consumer) does after an attempt to deliver an event: retry, set the event
+//! aside, or stop.
 //!
-//! Where the cause is not clear, an event is set aside only if it fails before and after a delivery
-//! of another event. That delivery must have begun after the first of these failures: a call that
-//! began earlier can end well during an outage.
+//! To *set aside* is to park an outbox row, or to write a Kafka record to the dead-letter topic. That is right only
+//! if the event itself is at fault. During an outage, or with wrong settings, it would hit every event.
+//!
+//! So where the cause is not clear, an event is set aside only if it fails both before and after another event is
+//! delivered. That delivery must have begun after the first of these failures, because a call that began earlier
+//! can still succeed during an outage. A route is *unproven* until it has delivered its first event.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -17,13 +20,13 @@ use crate::verdict::Verdict;
 
 /// An old event is set aside only after this many failures, which take about 30 seconds.
 const FAILURES_MIN: u32 = 5;
-/// A job that has delivered nothing stops when this many events were refused,
+/// A job that has delivered nothing stops when this many events were refused, and `REFUSED_FOR_MAX` has passed.
 const REFUSED_MAX: usize = 100;
-/// and the first of them this long ago.
+/// The time since the first refusal, before `REFUSED_MAX` refused events stop a job.
 const REFUSED_FOR_MAX: Duration = Duration::from_secs(30);
 /// A job that has delivered nothing stops when a route has refused several events for this long.
 const UNPROVEN_FOR_MAX: Duration = Duration::from_secs(20);
-/// The delay for such events until then.
+/// The retry delay for events that an unproven route refuses, until `UNPROVEN_FOR_MAX` has passed.
 const UNPROVEN_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// A route's refusal is reported until the event's next attempt is overdue by this much. Another process
 /// may have taken over the event.
@@ -40,7 +43,7 @@ pub(crate) enum Decision {
     Running(Duration),
     /// Retry with the same key after this delay.
     Wait(Duration, String),
-    /// The same without counting a failure. So after wrong settings are corrected, no backoff is left.
+    /// As `Wait`, but it does not count as a failure. So no long backoff is left once wrong settings are corrected.
     Postpone(Duration, String),
     /// Park its row, or write its dead letter.
     SetAside(String),
@@ -64,6 +67,7 @@ struct Evidence {
     unproven: HashMap<String, Refusals>,
 }
 
+/// What an unproven route has refused.
 #[derive(Debug)]
 struct Refusals {
     since: Instant,
@@ -78,14 +82,14 @@ pub(crate) struct Attempt<'a> {
     event: &'a str,
     began: Instant,
     failures: u32,
-    /// Whether its route has delivered an event since its last failure.
+    /// Whether its route has delivered another event since this event last failed.
     has_route_delivered: bool,
-    /// Whether any route has.
+    /// Whether any route of the job has delivered an event since then.
     has_job_delivered: bool,
 }
 
 impl Attempt<'_> {
-    /// Notes whether the attempt has shown that the job can use its destination.
+    /// Updates the health of the job's destination with what the attempt has shown.
     pub(crate) fn report(&self, verdict: &Verdict, destination: &Contact) {
         match verdict {
             Verdict::Done | Verdict::Busy(..) | Verdict::Failed(..) => {
@@ -116,12 +120,14 @@ impl Blame {
         let began = Instant::now();
         let mut has_route_delivered = false;
         let mut has_job_delivered = false;
-        if let Some(earlier) = failures.checked_sub(1) {
-            // The last failure, which another process may have seen, is at least this long ago.
-            let is_since = |delivery: &Instant| began.duration_since(*delivery) < backoff(earlier);
+        if let Some(earlier_failures) = failures.checked_sub(1) {
+            // Another process may have seen the last failure, so its time is not known. But it is at least one
+            // backoff ago, so a more recent delivery began after it.
+            let is_after_failure =
+                |delivery: &Instant| began.duration_since(*delivery) < backoff(earlier_failures);
             let evidence = self.evidence();
-            has_route_delivered = evidence.delivered.get(route).is_some_and(is_since);
-            has_job_delivered = evidence.delivered.values().any(is_since);
+            has_route_delivered = evidence.delivered.get(route).is_some_and(is_after_failure);
+            has_job_delivered = evidence.delivered.values().any(is_after_failure);
         }
         Attempt { route, event, began, failures, has_route_delivered, has_job_delivered }
     }
@@ -139,7 +145,8 @@ impl Blame {
             }
             Verdict::Running(after) => Decision::Running(after.unwrap_or(RUNNING_RETRY_DELAY)),
             Verdict::Reject(reason) => Decision::SetAside(reason),
-            // During a rollout, one replica refuses an event while another delivers others.
+            // This needs age and several failures too: during a rollout, one replica may refuse an event while
+            // another replica delivers others.
             Verdict::Failed(_, reason) | Verdict::Refused(reason)
                 if is_old && attempt.failures >= FAILURES_MIN && attempt.has_route_delivered =>
             {
@@ -152,7 +159,8 @@ impl Blame {
             Verdict::Refused(reason) if !self.has_worked(&attempt) => {
                 self.decide_unproven(&attempt, reason)
             }
-            // After a delivery the cause may pass, or concern only this route. A stop would hold up the others.
+            // Stop only if nothing was ever delivered. Otherwise the cause may pass, or concern only this route,
+            // and a stop would hold up the other routes.
             Verdict::Misconfigured(reason) if self.evidence().delivered.is_empty() => {
                 Decision::Stop(reason)
             }
@@ -167,7 +175,8 @@ impl Blame {
         }
     }
 
-    /// One event does not show that the settings are wrong. Nor do several, until others had time to succeed.
+    /// Decides about a refusal by an unproven route. One refused event does not show that the settings are wrong.
+    /// Nor do several, until other events have had time to succeed.
     fn decide_unproven(&self, attempt: &Attempt<'_>, reason: String) -> Decision {
         let mut evidence = self.evidence();
         let has_delivered_nothing = evidence.delivered.is_empty();
@@ -199,6 +208,7 @@ impl Blame {
         self.evidence().delivered.contains_key(attempt.route)
     }
 
+    /// Counts a refused event. Returns whether the job has delivered nothing, and has been refused enough to stop.
     fn are_all_refused(&self, attempt: &Attempt<'_>) -> bool {
         let mut evidence = self.evidence();
         if !evidence.delivered.is_empty() {

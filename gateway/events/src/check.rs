@@ -16,7 +16,7 @@ use self::routes::{compare_lifetimes, dedup_windows};
 use self::tables::{check_table, check_tables};
 use crate::settings::{Destination, Kafka, Settings};
 
-/// Checks everything. Without `is_online` it reads files only.
+/// Checks each relay and each consumer. Unless `is_online`, it only reads files and connects to no server.
 pub(crate) async fn check(settings: Settings, is_online: bool) -> anyhow::Result<Findings> {
     let mut findings = Findings::default();
     let destinations = settings.relays.iter().map(|relay| &relay.destination);
@@ -60,7 +60,7 @@ pub(crate) async fn check(settings: Settings, is_online: bool) -> anyhow::Result
     Ok(findings)
 }
 
-/// Checks the client's properties, and then runs `check` with a connection.
+/// Validates the Kafka client's properties. Then it connects and runs `check`, which is `None` when offline.
 async fn check_broker(
     job: &str,
     (kafka, group): (Kafka, Option<String>),

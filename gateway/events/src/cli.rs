@@ -189,7 +189,7 @@ async fn check(arguments: Check) -> Result<(), CommandError> {
 
 async fn parked(arguments: Parked) -> Result<(), CommandError> {
     let relays = read(&arguments.config)?.relays;
-    let mut outbox = Outbox::new(find_job("relay", relays, &arguments.relay, |own| &own.name)?);
+    let mut outbox = Outbox::new(find_job("relay", relays, &arguments.relay, |relay| &relay.name)?);
     if arguments.return_all || !arguments.r#return.is_empty() {
         let ids = (!arguments.return_all).then_some(arguments.r#return.as_slice());
         let (returned, left_out) = outbox.return_parked(ids).await?;
@@ -213,15 +213,15 @@ async fn parked(arguments: Parked) -> Result<(), CommandError> {
         writeln!(out, "{id}  {event_type}  {attempts} attempts  {reason}")?;
     }
     if rows.len() as u64 >= PARKED_MAX.unsigned_abs() {
-        let all = outbox.stats().await?.parked;
-        print_stderr(format_args!("these are the oldest {PARKED_MAX} of {all} parked rows"));
+        let total = outbox.stats().await?.parked;
+        print_stderr(format_args!("these are the oldest {PARKED_MAX} of {total} parked rows"));
     }
     Ok(())
 }
 
 async fn dead_letters(arguments: DeadLetters) -> Result<(), CommandError> {
     let consumers = read(&arguments.config)?.consumers;
-    let consumer = find_job("consumer", consumers, &arguments.consumer, |own| &own.name)?;
+    let consumer = find_job("consumer", consumers, &arguments.consumer, |consumer| &consumer.name)?;
     let request = match (arguments.return_all, arguments.r#return.is_empty()) {
         (true, _) => LetterAction::ReturnAll,
         (false, true) => LetterAction::List,

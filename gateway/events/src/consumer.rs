@@ -1,8 +1,9 @@
-//! A consumer: delivers the records of Kafka topics, each with exactly one effect.
+//! The main loop of a *consumer*, which reads Kafka topics and delivers each record so that it has one effect.
 //!
-//! The gateway deduplicates them, so no database is needed. Offsets are committed after the
-//! effects. Polling never waits for a delivery: otherwise the broker would consider this member
-//! dead, and reassign its partitions.
+//! A record goes to a route of the gateway, which deduplicates it without a database, or into an outbox table. This
+//! file polls Kafka and commits offsets, and `workers` delivers the records. An offset is committed only after the
+//! effect. Polling never waits for a delivery: otherwise the broker would consider this member of the group dead,
+//! and reassign its partitions.
 
 pub(crate) mod bring_back;
 mod commits;
@@ -80,7 +81,8 @@ async fn consume(
     };
     prepared?;
     while !stop.is_cancelled() {
-        // It also fires when a topic was created again. Joining anew then reads that from its beginning.
+        // `leave` fires at shutdown, and also if a topic was deleted and created again. The loop then rejoins the
+        // group, and reads the new topic from its beginning.
         let leave = stop.child_token();
         let consumer_loop = ConsumerLoop::begin(Arc::clone(&consumer), &leave, job.clone());
         let mut consumer_loop = consumer_loop.map_err(|error| format!("{error:#}"))?;
@@ -116,11 +118,11 @@ async fn leave_group(reader: Reader, progress: &Mutex<Progress>) {
 
 /// How often old rows of processed events are deleted.
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(60);
-/// The same while the database is away.
+/// The interval instead of that, while the database is unavailable.
 const HOUSEKEEPING_RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// Deletes old processed events. While no event is unfinished, it also keeps the state of the
-/// destination up to date, which otherwise the attempts do.
+/// Deletes old rows from the table of processed events. While the consumer is idle, it also updates the reported
+/// health of the destination, which otherwise the delivery attempts do.
 async fn housekeeping(
     consumer: Arc<Consumer>,
     delivery: Arc<Delivery>,
@@ -129,7 +131,7 @@ async fn housekeeping(
 ) {
     while !stop.is_cancelled() {
         let deleted = delivery.effect.delete_old().await;
-        // `check` warns of a role that may not delete. Its events are delivered.
+        // A role that may not delete can still deliver events, so that is no failure. `check` warns of it.
         let is_refusal =
             |error: &anyhow::Error| error.downcast_ref().is_some_and(DatabaseError::is_permanent);
         let failure = deleted.as_ref().err().filter(|error| !is_refusal(error));
@@ -161,7 +163,8 @@ struct ConsumerLoop {
     progress: Arc<Mutex<Progress>>,
     job: JobMetrics,
     is_paused: bool,
-    /// Whether a record was read, or could not be read, and is not in `progress`.
+    /// Whether a record is missing from `progress`, because it was dropped at shutdown or could not be read. The
+    /// reader's position is then not safe to commit.
     has_left_out: bool,
     warnings: LogRateLimit,
 }
@@ -286,7 +289,7 @@ impl ConsumerLoop {
         false
     }
 
-    /// Lets commits pass the offsets that have no record.
+    /// Lets commits advance over offsets that yield no record, such as the markers of transactions.
     fn note_positions(&self) {
         if !self.has_left_out {
             let positions = self.reader.positions();

@@ -14,10 +14,11 @@ use tokio_postgres::config::LoadBalanceHosts;
 pub(crate) use self::error::DatabaseError;
 pub(crate) use self::session::{Parameter, Session, Statement};
 
-/// Opens a session. If every server that answers is read-only, it is with the first of them.
+/// Opens a session with the first writable server. If all that respond are read-only, it uses the first of those.
 pub(crate) async fn connect(database: &Database) -> anyhow::Result<Session> {
     let mut servers: Vec<&Server> = database.connection.servers.iter().collect();
     if database.connection.driver.get_load_balance_hosts() == LoadBalanceHosts::Random {
+        // Sorting by a randomly seeded hash shuffles the servers.
         let hasher = std::hash::RandomState::new();
         servers.sort_by_key(|server| std::hash::BuildHasher::hash_one(&hasher, server.to_string()));
     }

@@ -1,6 +1,6 @@
 //! Makes text from events safe to print.
 
-/// Escapes what would break a line, steer a terminal, or turn the direction of text.
+/// Escapes control characters, Unicode line separators, and the characters that change the direction of text.
 pub(crate) fn escaped(text: &str) -> String {
     let is_special = |character: char| {
         character.is_control()

@@ -1,4 +1,5 @@
-//! An event on its way to a route or a topic, whether it came from a row or from a record.
+//! The common form of an event, whether it came from an outbox row or from a Kafka record. It is sent to a route of
+//! the gateway or to a topic. This file also has helpers that read its headers and its JSON payload.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -33,8 +34,9 @@ pub(crate) struct Event<'a> {
 /// The value of the last header with this name, as Kafka's own client reads it. Another letter case
 /// counts only if no name is equal.
 pub(crate) fn last_header<'a>(headers: &'a [Header], name: &str) -> Option<&'a [u8]> {
-    let equal = headers.iter().rfind(|(own, _)| own == name);
-    let similar = || headers.iter().rfind(|(own, _)| own.eq_ignore_ascii_case(name));
+    let equal = headers.iter().rfind(|(header_name, _)| header_name == name);
+    let similar =
+        || headers.iter().rfind(|(header_name, _)| header_name.eq_ignore_ascii_case(name));
     let (_, value) = equal.or_else(similar)?;
     value.as_deref()
 }
@@ -55,6 +57,7 @@ pub(crate) fn json_field<'a>(payload: &'a [u8], path: &str) -> Option<Cow<'a, st
     }
     match value.bytes().next()? {
         b'"' => serde_json::from_str::<String>(value).ok().map(Cow::Owned),
+        // An object, an array or `null`.
         b'{' | b'[' | b'n' => None,
         _ => Some(Cow::Borrowed(value)),
     }

@@ -1,4 +1,7 @@
-//! Sends events to guarded routes of the gateway, which deduplicates them by key.
+//! Sends events over HTTP to routes of the gateway, which deduplicates them by idempotency key.
+//!
+//! The gateway remembers a key only for the route's *retention*. After that, sending an event again could run it
+//! twice. So each event has a `History` of its attempts, which is read before every request and written around it.
 
 mod request;
 pub(crate) mod routes;
@@ -86,10 +89,12 @@ impl GatewayClient {
         store: &mut S,
     ) -> Result<Verdict, S::Error> {
         let history = store.read()?.with_retention(self.routes.retention(route));
+        // Shortly after startup, wait for other responses to show the retention. `Running` means "ask again later".
         if history.depends_on_a_guess(now) && Instant::now() < self.learns_until {
             return Ok(Verdict::Running(None));
         }
-        let after = match history.objection(now) {
+        // Choose the function that adds this attempt to the history, or refuse an event that could run twice.
+        let add_attempt = match history.objection(now) {
             None => History::after,
             Some(_) if store.is_checked() => History::after_check,
             Some(reason) => {
@@ -101,7 +106,7 @@ impl GatewayClient {
             Ok(request) => request,
             Err(reason) => return Ok(Verdict::Reject(format!("it cannot be sent: {reason}"))),
         };
-        store.write_ahead(after(history, Certainty::MayHaveRun, now)).await?;
+        store.write_ahead(add_attempt(history, Certainty::MayHaveRun, now)).await?;
         let unreachable = |reason: String| Verdict::Unreachable(None, reason);
         let (certainty, verdict) = match timeout_at(deadline, self.exchange(request)).await {
             Ok(Ok((head, body))) => {
@@ -121,7 +126,7 @@ impl GatewayClient {
         };
         // The response may have shown the retention.
         let history = history.with_retention(self.routes.retention(route));
-        store.write(after(history, certainty, now)).await?;
+        store.write(add_attempt(history, certainty, now)).await?;
         Ok(verdict)
     }
 
@@ -133,6 +138,7 @@ impl GatewayClient {
         Ok((head, body.map(|body| body.to_bytes()).unwrap_or_default()))
     }
 
+    /// Classifies a response, and learns from it what it shows about the route.
     fn read(&self, event: &Event<'_>, route: &Route, head: &Parts, body: &[u8]) -> Verdict {
         self.routes.learn(route, head);
         let is_problem = head.headers.contains_key("idempotency-retry");
@@ -148,7 +154,7 @@ impl GatewayClient {
         }
         let facts = RouteFacts {
             is_fixed: route.path.is_fixed() && route.method.is_fixed(),
-            // The lookup can read a file, so it is made only for a page.
+            // The lookup can read the policy file, so it is made only if the response is an HTML page.
             has_no_pages: is_page(head.status, &head.headers)
                 && self.routes.has_no_pages(&self.gateway, route),
         };

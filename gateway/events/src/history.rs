@@ -1,13 +1,17 @@
-//! What is known about the earlier attempts of an event, so that nobody sends it after the gateway
-//! may have forgotten its key.
+//! The *history* of an event: whether an earlier attempt to deliver it may have run, and when.
+//!
+//! A retry is safe only while the gateway remembers the event's key, which is for the route's *retention*. An event
+//! that may have run is *in doubt*. Once the doubt is about as old as the retention, the event is not sent again
+//! until an operator has checked with the API that it has not run. As text, a doubt is a *note* in front of the
+//! reason for the failure: `may have run at DATE; REASON`.
 //!
 //! An event reaches the gateway only through [`GatewayClient::send`], which takes a [`HistoryStore`].
 //! A [`History`] has no default: a store that does not know it returns an error, and nothing is sent.
 //!
-//! | event | its history is in | after a crash, an attempt shows by |
+//! | event | its history is in | after a crash, an attempt is known from |
 //! |---|---|---|
-//! | a row | a note at the start of `last_error` | the row's claim |
-//! | a record | the [note of its group's offset](crate::offset_note) | the next commit |
+//! | an outbox row | a note at the start of `last_error` | the relay's claim on the row |
+//! | a Kafka record | the [note of its group's offset](crate::offset_note) | the next commit |
 //! | a dead letter | a note at the start of its reason, and markers in its topic | a marker |
 //!
 //! [`GatewayClient::send`]: crate::gateway_client::GatewayClient::send
@@ -24,10 +28,10 @@ use crate::verdict::Certainty;
 pub(crate) const NOTE: &str = "may have run at ";
 /// Stands before the note of an event that only an operator may send again.
 pub(crate) const NEEDS_CHECK: &str = "check your API: ";
-/// The length of both, with the date.
+/// The length of `NEEDS_CHECK`, `NOTE` and the date together.
 pub(crate) const NOTE_LENGTH_MAX: i32 = 61;
 
-/// The most by which an event is given up early, to allow for its way to the gateway.
+/// Retries end a tenth of the retention early, but at most by this much, to allow for the way to the gateway.
 const MARGIN_MAX: Duration = Duration::from_secs(300);
 /// An event that has been in doubt for longer needs to know its route's retention.
 const RECENT_DOUBT_MAX: Duration = Duration::from_secs(600);
@@ -77,10 +81,10 @@ pub(crate) struct Retention {
 }
 
 impl Retention {
-    /// It assumes the gateway's default.
+    /// For a route whose retention is not known. The lower bound is the gateway's default of 24 hours.
     pub(crate) const UNKNOWN: Self = Self { min: Duration::from_secs(86_400), max: Duration::MAX };
 
-    /// Other programs and earlier releases store none.
+    /// Reads the stored form. It is `UNKNOWN` if the text is missing, as from other programs and earlier releases.
     pub(crate) fn parse(text: Option<&str>) -> Self {
         let seconds = |text: &str| text.parse().ok().map(Duration::from_secs);
         let parsed = text.and_then(|text| {
@@ -109,7 +113,7 @@ impl fmt::Display for Retention {
 }
 
 impl History {
-    /// Only a stored history can say this.
+    /// The history of an event that has had no effect. Never use it as a default: only a stored history can say this.
     pub(crate) const fn not_run(retention: Retention) -> Self {
         Self { doubt: None, retention }
     }
@@ -128,7 +132,7 @@ impl History {
         Self { doubt, retention }
     }
 
-    /// The reason, after the note if there is one. That replaces an earlier note in the reason.
+    /// Puts this history's note in front of `reason`, if the event is in doubt. An earlier note is removed.
     pub(crate) fn noted(self, reason: &str) -> String {
         let reason = match Self::parse(reason, self.retention).doubt {
             Some(_) => reason.split_once("; ").map_or("", |(_, rest)| rest),
@@ -195,7 +199,7 @@ impl History {
         self.retention.min != self.retention.max && self.doubt.is_some_and(is_old)
     }
 
-    /// Why the event must not be sent.
+    /// Why sending the event at `now` could run it twice. `None` if it is safe to send.
     pub(crate) fn objection(self, now: SystemTime) -> Option<String> {
         let doubt = self.doubt?;
         let retention = self.retention.min;

@@ -14,7 +14,7 @@ use oncegate_config::bounded::{self, DOCUMENT_BYTES_MAX};
 use rustls::{ClientConfig, RootCertStore};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Shorter than the gateway's idle timeout.
+/// Shorter than the gateway's idle timeout, so that no request is sent on a connection that the gateway is closing.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) type HttpClient = Client<HttpsConnector<HttpConnector>, Full<Bytes>>;

@@ -1,7 +1,8 @@
-//! Kafka for the jobs: a [`Reader`] in a consumer group, a [`Writer`], a [`Scanner`] that reads
-//! without a group, and an [`Inspector`] of topics and groups. Only this module uses `librdkafka`.
+//! The Kafka clients of relays and consumers: a [`Reader`] in a consumer group, a [`Writer`], a [`Scanner`] that
+//! reads without a group, and an [`Inspector`] of topics and groups. Only this module uses `librdkafka`.
 //!
-//! `librdkafka` is C code, so it is optional. Without the feature `kafka`, all of them fail to start.
+//! `librdkafka` is C code, so it is optional. Without the feature `kafka`, the stubs in `absent` replace these
+//! types, and their constructors fail.
 
 #[cfg(not(feature = "kafka"))]
 mod absent;

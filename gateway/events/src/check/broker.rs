@@ -1,4 +1,5 @@
-//! Asks the broker about the topics, rights and limits that a job needs. All calls block.
+//! The part of `oncegate-events check` that asks the Kafka broker about the topics, access rights and limits that a
+//! relay or a consumer needs. All calls block.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -47,12 +48,14 @@ impl BrokerCheck {
         self.findings.note(&self.job, text);
     }
 
-    /// Reports a fault. One that lets the job start is a warning in edition 1.
+    /// Reports a fault as an error. If the job can start in spite of it, it is only a warning, unless the settings
+    /// are strict, as they are in edition 2.
     fn fault(&mut self, lets_it_start: bool, text: &str) {
         if lets_it_start && !self.is_strict { self.warn(text) } else { self.error(text) }
     }
 
-    /// Checks a topic that the job writes to. Returns its partitions and settings, if it exists.
+    /// Checks a topic that the job writes to. Returns its number of partitions and its settings, if it exists and
+    /// may be written. `is_optional` means that the job can start without it.
     fn written(
         &mut self,
         kind: &str,
@@ -81,21 +84,26 @@ impl BrokerCheck {
     pub(super) fn relay(&mut self, kafka: &Kafka, topic: &Template) -> anyhow::Result<()> {
         let mut names = vec![topic.to_string()];
         if !topic.is_fixed() {
+            // Turn the template into a regular expression. NUL marks each placeholder while the rest is escaped.
             let pattern = format!("^{}$", regex::escape(&topic.sample("\0")).replace('\0', ".+"));
             let existing = self.inspector.matching(&[Subscription::Pattern(Regex::new(&pattern)?)]);
             self.note(&format!(
                 "{} existing topics fit {topic}. An event for another one may be parked",
                 existing.len()
             ));
-            // Such a template can name every topic of the cluster.
-            let is_open = topic.sample("").is_empty();
-            names =
-                existing.iter().filter(|_| !is_open).map(|(name, _)| name.to_string()).collect();
+            // A template of only placeholders can name every topic of the cluster, so none is checked.
+            let matches_any_topic = topic.sample("").is_empty();
+            names = existing
+                .iter()
+                .filter(|_| !matches_any_topic)
+                .map(|(name, _)| name.to_string())
+                .collect();
         }
-        let mut has_partitions = !topic.is_fixed();
+        let mut may_have_several_partitions = !topic.is_fixed();
         for name in names {
             let written = self.written("topic", &name, !topic.is_fixed())?;
-            has_partitions |= written.as_ref().is_none_or(|(partitions, _)| *partitions > 1);
+            may_have_several_partitions |=
+                written.as_ref().is_none_or(|(partitions, _)| *partitions > 1);
             let Some((_, settings)) = written else { continue };
             match settings.get::<usize>("max.message.bytes") {
                 Some(bytes) => self.note(&format!("the topic {name} takes records of up to {bytes} bytes")),
@@ -107,7 +115,7 @@ impl BrokerCheck {
                 ));
             }
         }
-        if has_partitions && kafka.partitioner.is_none() {
+        if may_have_several_partitions && kafka.partitioner.is_none() {
             self.warn(
                 "keys go to other partitions than Java's producers choose. Set `kafka.partitioner` to \"murmur2\" for \
                  theirs, as edition 2 does, or to \"crc32\" to keep the present ones",
@@ -122,9 +130,9 @@ impl BrokerCheck {
         dedup_windows: &[DedupWindow],
     ) -> anyhow::Result<()> {
         let mut topics = self.inspector.matching(&consumer.topics);
-        for own in &consumer.topics {
-            if !topics.iter().any(|(name, _)| own.matches(name)) {
-                self.absent(own)?;
+        for subscription in &consumer.topics {
+            if !topics.iter().any(|(name, _)| subscription.matches(name)) {
+                self.absent(subscription)?;
             }
         }
         for (name, _) in topics.extract_if(.., |(name, _)| consumer.has_dead_letters_in(name)) {
@@ -136,9 +144,9 @@ impl BrokerCheck {
         let mut dead_letters = BTreeSet::new();
         for (name, _) in &topics {
             let settings = self.source(name, dedup_windows)?;
-            let letters = consumer.dead_letters_of(name);
-            if dead_letters.insert(letters.clone()) {
-                self.dead_letters(&letters, &settings)?;
+            let dead_letter_topic = consumer.dead_letters_of(name);
+            if dead_letters.insert(dead_letter_topic.clone()) {
+                self.dead_letters(&dead_letter_topic, &settings)?;
             }
         }
         if self.group(consumer)? && self.findings.errors.is_empty() {
@@ -148,8 +156,8 @@ impl BrokerCheck {
     }
 
     /// Reports a name or a pattern that selects no topic. The consumer would wait for one.
-    fn absent(&mut self, own: &Subscription) -> anyhow::Result<()> {
-        match own {
+    fn absent(&mut self, subscription: &Subscription) -> anyhow::Result<()> {
+        match subscription {
             Subscription::Pattern(pattern) => {
                 self.warn(&format!("no topic matches the pattern {pattern}"))
             }
@@ -205,10 +213,11 @@ impl BrokerCheck {
             self.fault(true, &text);
         }
         let limit = |settings: &ResourceConfig| settings.get::<usize>("max.message.bytes");
-        if let Some((own, _)) =
-            limit(&settings).zip(limit(source)).filter(|(own, source)| own < source)
+        if let Some((dead_letter_limit, _)) = limit(&settings)
+            .zip(limit(source))
+            .filter(|(dead_letter_limit, source)| dead_letter_limit < source)
         {
-            self.note(&format!("the dead-letter topic {name} takes {own} bytes. Larger records are written in parts"));
+            self.note(&format!("the dead-letter topic {name} takes {dead_letter_limit} bytes. Larger records are written in parts"));
         }
         Ok(())
     }
@@ -241,15 +250,17 @@ impl BrokerCheck {
         Ok(group.may_read)
     }
 
-    /// Says where the group starts, and tries the first records that it will get.
+    /// Reports where the group starts. Then it samples the next records, and warns if none has an event id.
     fn offsets(&mut self, consumer: &Consumer, topics: &[(Arc<str>, i32)]) -> anyhow::Result<()> {
         let offsets = self.inspector.offsets(topics)?;
         let group = &consumer.group;
-        let begun: BTreeSet<&str> =
-            offsets.iter().filter_map(|own| own.committed.map(|_| &*own.topic)).collect();
+        let topics_with_offsets: BTreeSet<&str> =
+            offsets.iter().filter_map(|offset| offset.committed.map(|_| &*offset.topic)).collect();
         match consumer.start {
-            Some(Start::Committed) if begun.is_empty() => self.error(&no_offsets(group)),
-            Some(Start::Latest | Start::At(_)) if begun.is_empty() => {
+            Some(Start::Committed) if topics_with_offsets.is_empty() => {
+                self.error(&no_offsets(group))
+            }
+            Some(Start::Latest | Start::At(_)) if topics_with_offsets.is_empty() => {
                 self.note(&format!(
                     "the group {group} is new. It will skip the records before its `start`"
                 ));
@@ -257,14 +268,22 @@ impl BrokerCheck {
             }
             Some(Start::Earliest) => {}
             Some(Start::Committed | Start::Latest | Start::At(_)) | None => {
-                for (name, _) in topics.iter().filter(|(name, _)| !begun.contains(&**name)) {
-                    let advice = if begun.is_empty() { ". Choose that with `start`" } else { "" };
+                for (name, _) in
+                    topics.iter().filter(|(name, _)| !topics_with_offsets.contains(&**name))
+                {
+                    let advice = if topics_with_offsets.is_empty() {
+                        ". Choose that with `start`"
+                    } else {
+                        ""
+                    };
                     self.warn(&format!("the group {group} has no offset in the topic {name}, so it starts at the oldest record{advice}"));
                 }
             }
         }
-        let partitions =
-            offsets.iter().take(SAMPLES_MAX).map(|own| (Arc::clone(&own.topic), own.partition));
+        let partitions = offsets
+            .iter()
+            .take(SAMPLES_MAX)
+            .map(|offset| (Arc::clone(&offset.topic), offset.partition));
         let mut samples = Vec::new();
         let read = Scanner::new(consumer, SAMPLE_BYTES)?.pending(
             &partitions.collect::<Vec<_>>(),

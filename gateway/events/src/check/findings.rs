@@ -1,4 +1,5 @@
-//! What `check` has found.
+//! Collects the notes, warnings and errors that `oncegate-events check` prints. Each names its *job*, which is a
+//! relay or a consumer, as in `relay.orders`.
 
 #[derive(Debug, Default)]
 pub(crate) struct Findings {

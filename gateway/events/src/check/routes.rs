@@ -1,4 +1,8 @@
-//! Looks up a job's routes in the gateway's policy.
+//! The part of `oncegate-events check` that looks up the routes of a relay or consumer in the gateway's policy.
+//!
+//! Each route must be *guarded*, which means that it deduplicates by key, and must remember keys for as long as the
+//! job retries. The route's *scope* identifies the caller. If it is the job's credential, a new credential makes
+//! old keys look new.
 
 use std::time::Duration;
 
@@ -22,6 +26,7 @@ pub(super) fn dedup_windows(
     findings: &mut Findings,
 ) -> Vec<DedupWindow> {
     let Destination::Routes { gateway, paths } = destination else { return Vec::new() };
+    // This flag and `lacks_credential` are cleared after their warning, so that each is given only once.
     let mut may_change_scope = gateway.credential.is_some() && gateway.previous.is_none();
     let header = gateway.credential_header.as_str();
     let mut lacks_credential = gateway.credential.is_none();
@@ -64,7 +69,7 @@ pub(super) fn dedup_windows(
             Err(reason) if route.path.is_fixed() && route.method.is_fixed() => {
                 findings.error(job, &reason)
             }
-            // A placeholder may stand for a segment that the policy spells out.
+            // The lookup used a sample for each placeholder, but real values may match a route. So only warn.
             Err(reason) => findings
                 .warn(job, &format!("{reason}, which was tried for the path {}", route.path)),
         }

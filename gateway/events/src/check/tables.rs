@@ -1,4 +1,4 @@
-//! The part of `check` that tries the tables of relays and consumers.
+//! The part of `oncegate-events check` that tests the PostgreSQL tables of relays and consumers.
 
 use std::sync::Arc;
 
@@ -39,7 +39,8 @@ pub(super) async fn check_tables(
     Ok(Some(processed.dedup_window()))
 }
 
-/// A [`SchemaError`] is a finding. Any other error ends the check.
+/// Adds the result of examining tables to `findings`, with the note `fits` if they have no defect. A
+/// [`SchemaError`] is a finding. Any other error ends the check.
 fn report(
     job: &str,
     examined: anyhow::Result<TableFindings>,

@@ -1,10 +1,13 @@
 //! `oncegate-events dead-letters`: lists a consumer's dead letters, and delivers them again.
 //!
-//! A letter goes straight to the consumer's destination, with the key that its record had. Writing
-//! it to its topic would give it a new offset, and would repeat it for every other group.
+//! A *letter* is the copy of an undeliverable record in a dead-letter topic. To *return* it is to deliver it. It
+//! goes straight to the consumer's destination, with the key that its record had. Writing it to its original topic
+//! would give it a new offset, and would repeat it for every other consumer group.
 //!
-//! A receipt marks it as delivered, because the topic may keep it for longer than the gateway keeps
-//! its key. For the same reason, each attempt is [noted](super::letter_history) before it begins.
+//! The topic may keep a letter for longer than the gateway keeps its key. So a delivered letter gets a *receipt* in
+//! that topic, and each attempt is [noted](super::letter_history) there by a *marker* before it begins.
+//!
+//! The command scans the topics twice: first for the letters without a receipt, then to list or deliver them.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::io::Write;
@@ -30,7 +33,7 @@ use crate::verdict::Verdict;
 pub(crate) enum LetterAction {
     List,
     ReturnAll,
-    /// Those of the records `TOPIC:PARTITION:OFFSET`.
+    /// Deliver the letters of these records, each given as `TOPIC:PARTITION:OFFSET`.
     Return(BTreeSet<String>),
 }
 
@@ -47,7 +50,7 @@ pub(crate) fn dead_letters(
     let writer = DeadLetterWriter::new(Arc::clone(consumer));
     let mut reader = LetterReader::default();
     let mut delivered = 0;
-    let mut left = 0;
+    let mut not_delivered = 0;
     scan(&scanner, &topics, |copy| {
         let Some(letter) = reader.read(copy).filter(|letter| is_ours(consumer, letter)) else {
             return Ok(());
@@ -58,7 +61,7 @@ pub(crate) fn dead_letters(
         let is_wanted = match &mut action {
             LetterAction::Return(places) if !places.contains(&place) => return Ok(()),
             LetterAction::Return(places) => places.remove(&place),
-            // Without a writer it may be another consumer's, or have been sent again by hand.
+            // A letter that names no consumer may belong to another one, or may have been resent by hand.
             LetterAction::ReturnAll => letter.consumer.is_some(),
             LetterAction::List => false,
         };
@@ -78,12 +81,12 @@ pub(crate) fn dead_letters(
             reason = failure;
         }
         let reason = entries.history().context(place)?.noted(&reason);
-        left += 1;
+        not_delivered += 1;
         Ok(writeln!(out, "{}", line(consumer, &letter, &reason))?)
     })?;
     if !matches!(action, LetterAction::List) {
         writeln!(out, "{delivered} dead letters were delivered")?;
-        anyhow::ensure!(left == 0, "{left} dead letters were not delivered");
+        anyhow::ensure!(not_delivered == 0, "{not_delivered} dead letters were not delivered");
     }
     if let LetterAction::Return(places) = action {
         let places = Vec::from_iter(places).join(", ");
@@ -98,15 +101,15 @@ fn undelivered(
     scanner: &Scanner,
     topics: &[(Arc<str>, i32)],
 ) -> anyhow::Result<HashMap<String, Entries>> {
-    let own = &consumer.outgoing.consumer;
+    let consumer_name = &consumer.outgoing.consumer;
     let mut reader = LetterReader::default();
     let mut histories = HashMap::<String, Entries>::new();
     let mut delivered = HashSet::new();
     scan(scanner, topics, |record| {
         let partition = (Arc::clone(&record.topic), record.partition);
-        if let Some((name, version)) = marker(&record, own) {
+        if let Some((name, version)) = marker(&record, consumer_name) {
             histories.entry(name.to_owned()).or_default().add_marker(&partition, version);
-        } else if let Some(name) = receipt(&record, own) {
+        } else if let Some(name) = receipt(&record, consumer_name) {
             histories.remove(name);
             delivered.insert(name.to_owned());
         } else if let Some(letter) = reader.read(record).filter(|letter| is_ours(consumer, letter))
@@ -122,6 +125,7 @@ fn undelivered(
     Ok(histories)
 }
 
+/// Whether the letter is from one of this consumer's topics, and does not name another consumer as its writer.
 fn is_ours(consumer: &Consumer, letter: &Letter) -> bool {
     letter.consumer.as_ref().is_none_or(|writer| *writer == consumer.outgoing.consumer)
         && consumer.topics.iter().any(|source| source.matches(&letter.record.topic))
@@ -185,7 +189,8 @@ async fn deliver(
     }
 }
 
-/// Place, idempotency key and reason. Producers choose these, so control characters are escaped.
+/// A line of the list: the record's position, its idempotency key, and the reason. Producers can influence these,
+/// so control characters are escaped.
 fn line(consumer: &Consumer, letter: &Letter, reason: &str) -> String {
     let found = identify(&consumer.identity, &letter.record);
     let key = found.map_or("-".to_owned(), |found| key(&found.id, &consumer.outgoing.consumer));

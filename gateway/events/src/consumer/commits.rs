@@ -14,7 +14,8 @@ use crate::progress::Progress;
 
 /// How often finished offsets are committed, if the broker keeps up.
 pub(super) const COMMIT_INTERVAL: Duration = Duration::from_millis(200);
-/// The longest pause after failures. A crash loses the notes of the attempts in that time.
+/// The longest pause after failures. Commits also record which records were attempted, and a crash loses that
+/// information for the time since the last commit.
 const PAUSE_MAX: Duration = Duration::from_secs(3);
 
 #[derive(Default)]

@@ -1,4 +1,7 @@
-//! One step in the delivery of a record: an attempt, or its dead letter.
+//! Takes one Kafka record one step further: makes a delivery attempt, or writes the record to the dead-letter topic.
+//!
+//! Workers call `Delivery::step` until the record is finished. `Blame` decides whether a failed record is retried or
+//! *set aside* as a dead letter. A record's *history* says whether an earlier attempt may have had an effect.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,6 +28,7 @@ use crate::progress::{NotOwned, Progress};
 use crate::settings::{Consumer, Tombstones};
 use crate::verdict::Verdict;
 
+/// What has become of a record in one step.
 #[derive(Debug)]
 pub(super) enum Step {
     /// It has had its effect.
@@ -39,7 +43,7 @@ pub(super) enum Step {
     Interrupted,
     /// Its partition was revoked. The next owner reads it again.
     Revoked,
-    /// No record can be delivered.
+    /// No record can be delivered, so the consumer must stop. `has_letter`: this record got a dead letter first.
     Stop { has_letter: bool, reason: String },
 }
 
@@ -49,12 +53,13 @@ pub(super) struct Delivery {
     pub(super) effect: Effect,
     dead_letters: DeadLetterWriter,
     blame: Blame,
-    /// With the destination.
+    /// The health of the destination, for metrics and readiness.
     pub(super) contact: Contact,
     /// Fires when no new attempt may begin.
     pub(super) stop: CancellationToken,
     /// Makes the consumer join its group again.
     rejoin: CancellationToken,
+    /// Whether any record has had an event id. If so, a record without one is at fault, and not the settings.
     has_seen_an_id: AtomicBool,
     warnings: Mutex<LogRateLimit>,
 }
@@ -78,8 +83,8 @@ impl Delivery {
         })
     }
 
-    /// Looks at a record when it is read. Its id shows that the settings fit the topic, even while
-    /// it waits behind a record without one.
+    /// Sets `has_seen_an_id` as soon as a record is read. Its delivery would be too late for that, because it may
+    /// wait behind a record without an id.
     pub(super) fn notice(&self, record: &Record) {
         if !self.has_seen_an_id.load(Ordering::Relaxed)
             && identify(&self.consumer.identity, record).is_ok()
@@ -92,6 +97,7 @@ impl Delivery {
         match self.try_step(queued, progress).await {
             Ok(step) => step,
             Err(NotOwned::Revoked) => Step::Revoked,
+            // The histories of this partition are not known. Rejoining the group fetches them.
             Err(NotOwned::WithoutNote) => {
                 self.rejoin.cancel();
                 Step::Interrupted
@@ -141,7 +147,8 @@ impl Delivery {
         Ok(Step::Interrupted)
     }
 
-    /// Without its letter the record stays unfinished. Its history keeps the next owner from sending it.
+    /// Stops the consumer and writes a dead letter, after a record may have run without the gateway's protection.
+    /// If writing fails, the record stays unfinished, and its history keeps the partition's next owner from sending it.
     async fn set_aside_and_stop(
         &self,
         record: &Record,
@@ -158,7 +165,8 @@ impl Delivery {
         }
     }
 
-    /// A pattern can match the consumer's own dead-letter topic.
+    /// Whether a record is no event: a tombstone that the settings skip, or bookkeeping or an own letter from a
+    /// dead-letter topic. Such a topic is read if a pattern in `topics` matches it.
     fn is_skipped(&self, record: &Record) -> bool {
         let consumer = &self.consumer;
         record.payload.is_none() && consumer.tombstones == Tombstones::Skip

@@ -1,4 +1,5 @@
-//! What an event of a consumer leads to: a call through the gateway, or rows in a database.
+//! The two destinations of a Kafka consumer behind one interface: an HTTP call through the gateway, or rows in a
+//! database.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -23,7 +24,8 @@ pub(super) enum Effect {
 }
 
 impl Effect {
-    /// `learning` is for [`Sender::new`].
+    /// `learning` is how long after startup an event may wait until its route's retention is known. It is passed to
+    /// [`Sender::new`].
     pub(super) fn new(consumer: &Arc<Consumer>, learning: Duration) -> anyhow::Result<Self> {
         Ok(match &consumer.destination {
             Destination::Routes { .. } => {

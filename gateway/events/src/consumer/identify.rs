@@ -1,4 +1,6 @@
-//! Finds the id and the type of the event in a record.
+//! Extracts the id and the type of the event in a Kafka record. Duplicates are recognised by this id.
+//!
+//! The consumer's settings choose its source: a header, a JSON field, CloudEvents attributes, or the offset.
 
 use std::borrow::Cow;
 
@@ -8,14 +10,14 @@ use crate::event::json_field;
 use crate::kafka::Record;
 use crate::settings::{EventId, Identity, RepeatedHeaders};
 
-/// The id is never empty: all events without one would count as the same.
+/// The id and type of an event. The id is never empty: all events without one would count as the same.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Identified<'a> {
     pub(crate) id: Cow<'a, str>,
     pub(crate) event_type: Cow<'a, str>,
 }
 
-/// The error says what the record lacks.
+/// Finds id and type where the settings in `identity` say. The error says what the record lacks.
 pub(crate) fn identify<'a>(
     identity: &Identity,
     record: &'a Record,
@@ -30,7 +32,7 @@ pub(crate) fn identify<'a>(
             .map(Cow::from),
     };
     let id = match identity.source {
-        // It changes when a producer sends an event twice, so it is never a fallback.
+        // An event that a producer sends twice has two offsets, so the offset is never used as a fallback.
         EventId::Offset => record.place().into(),
         EventId::Payload => {
             let path = &identity.id_field;
@@ -46,7 +48,8 @@ pub(crate) fn identify<'a>(
             match unquoted(&id).filter(|_| identity.unquotes) {
                 Some(id) if id.is_empty() => return Err(missing()),
                 Some(id) => {
-                    event_type = event_type.map(|own| unquoted(&own).map_or(own, Cow::from));
+                    event_type =
+                        event_type.map(|raw_type| unquoted(&raw_type).map_or(raw_type, Cow::from));
                     id.into()
                 }
                 None => id,
@@ -72,9 +75,9 @@ pub(crate) fn identify<'a>(
     Ok(Identified { id, event_type: event_type.unwrap_or_default() })
 }
 
-/// A value that is neither null nor empty.
+/// The value of a header, unless it is null or empty. `repeated` chooses among headers with the same name.
 fn header<'a>(record: &'a Record, name: &str, repeated: RepeatedHeaders) -> Option<&'a [u8]> {
-    let mut named = record.headers.iter().filter(|(own, _)| own == name);
+    let mut named = record.headers.iter().filter(|(header_name, _)| header_name == name);
     let (_, value) = match repeated {
         RepeatedHeaders::Last => named.next_back(),
         RepeatedHeaders::First => named.next(),
@@ -82,8 +85,8 @@ fn header<'a>(record: &'a Record, name: &str, repeated: RepeatedHeaders) -> Opti
     value.as_deref().filter(|value| !value.is_empty())
 }
 
-/// Text as it is. What PostgreSQL's text cannot hold, such as a binary number or UUID, takes the text form
-/// of `bytea`: `\x` and hexadecimal digits.
+/// Converts bytes to text. Bytes that PostgreSQL's `text` cannot hold, such as a binary number or UUID, take the
+/// text form of `bytea`: `\x` and hexadecimal digits.
 pub(super) fn text(value: &[u8]) -> Cow<'_, str> {
     match str::from_utf8(value) {
         Ok(text) if !text.contains('\0') => text.into(),
@@ -91,6 +94,7 @@ pub(super) fn text(value: &[u8]) -> Cow<'_, str> {
     }
 }
 
+/// The content of a JSON string. `None` if the text is not one.
 fn unquoted(text: &str) -> Option<String> {
     text.starts_with('"').then(|| serde_json::from_str(text).ok())?
 }

@@ -1,11 +1,11 @@
-//! The records in a dead-letter topic.
+//! The formats of the records in a dead-letter topic, where a consumer puts the records that it cannot deliver.
 //!
-//! - A *letter* is a copy of a record, with the headers of Kafka Connect, which existing tools read.
-//! - A letter that the topic refuses is written in *parts*. A part has none of the record's
-//!   headers, so no tool takes it for an event.
+//! - A *letter* is a copy of such a record, with the headers of Kafka Connect, which existing tools read.
+//! - A letter that the topic refuses, as when it is too large, is written in *parts*. A part has none of the
+//!   record's headers, so no tool mistakes it for an event.
 //! - A *receipt* says that a letter has been delivered after all.
-//! - A *marker* has a new version of a letter's [history](super::letter_history). To earlier releases it
-//!   is a receipt that names no letter, so their consumers do not mistake it for an event.
+//! - A *marker* has a new version of a letter's [history](super::letter_history), which says whether an attempt may
+//!   have run. To earlier releases it looks like a receipt for no letter, so they do not mistake it for an event.
 
 use std::collections::HashMap;
 
@@ -21,9 +21,9 @@ const PARTITION: &str = "__connect.errors.partition";
 const OFFSET: &str = "__connect.errors.offset";
 const REASON: &str = "__connect.errors.exception.message";
 const TIMESTAMP: &str = "oncegate.timestamp";
-/// Who wrote it. A letter of a letter has this header twice.
+/// The consumer that wrote it. A letter that another consumer has read and set aside again has this header twice.
 const CONSUMER: &str = "oncegate.consumer";
-/// `START/TOTAL`, in bytes.
+/// The position of a part in its letter: `START/TOTAL`, in bytes.
 const PART: &str = "oncegate.part";
 /// The [name] of the delivered record.
 const RECEIPT: &str = "oncegate.delivered";
@@ -33,7 +33,7 @@ const RETENTION: &str = "oncegate.retention";
 const RETURNED: &str = "oncegate.returned";
 /// The id of a marker's version, and then those that it replaces, separated by spaces.
 const VERSIONS: &str = "oncegate.versions";
-/// A marker's note, as at the start of a reason, or [`NOT_RUN`].
+/// A marker's history: a note such as `may have run at DATE`, or [`NOT_RUN`].
 const HISTORY: &str = "oncegate.history";
 const NOT_RUN: &str = "has not run";
 
@@ -89,8 +89,8 @@ fn is_origin(name: &str) -> bool {
 }
 
 pub(super) fn letter_headers(record: &Record, origin: &[Header]) -> Vec<Header> {
-    let own = record.headers.iter().filter(|(name, _)| !is_origin(name));
-    own.chain(origin).cloned().collect()
+    let original = record.headers.iter().filter(|(name, _)| !is_origin(name));
+    original.chain(origin).cloned().collect()
 }
 
 /// The headers of the part of [`encode`] that begins at `start`.
@@ -107,6 +107,7 @@ pub(super) fn receipt_headers(record: &Record, consumer: &str) -> Vec<Header> {
 pub(super) fn marker_headers(record: &Record, consumer: &str, version: &Version) -> Vec<Header> {
     let Version { id, replaces, history } = version;
     vec![
+        // Earlier releases skip a record with this header. `no` is not the name of any record.
         header(RECEIPT, "no"),
         header(CONSUMER, consumer),
         header(RETURNED, name(record)),
@@ -116,7 +117,7 @@ pub(super) fn marker_headers(record: &Record, consumer: &str, version: &Version)
     ]
 }
 
-/// The name and the version in a marker of this consumer.
+/// If `record` is a marker of this consumer: the name of the record that it is about, and its version.
 pub(super) fn marker<'a>(record: &'a Record, consumer: &str) -> Option<(&'a str, Version)> {
     receipt(record, consumer)?;
     let mut ids = record.header(VERSIONS)?.split_whitespace().map(str::to_owned);
@@ -125,14 +126,14 @@ pub(super) fn marker<'a>(record: &'a Record, consumer: &str) -> Option<(&'a str,
     Some((record.header(RETURNED)?, Version { id: ids.next()?, replaces: ids.collect(), history }))
 }
 
-/// Names a record, even if its topic is deleted and made again.
+/// A name for a record: its position and timestamp. So it stays unique if the topic is deleted and created again.
 pub(super) fn name(record: &Record) -> String {
     format!("{}@{}", record.place(), record.timestamp.unwrap_or(-1))
 }
 
-/// The name in a receipt of this consumer.
+/// If `record` is a receipt of this consumer: the name of the delivered record. A marker gives `no`.
 pub(super) fn receipt<'a>(record: &'a Record, consumer: &str) -> Option<&'a str> {
-    // A letter has the headers that a producer chose.
+    // A letter copies the headers that a producer chose, so it could have the header of a receipt too.
     let is_letter = record.header(TOPIC).is_some();
     record.header(RECEIPT).filter(|_| !is_letter && record.header(CONSUMER) == Some(consumer))
 }
@@ -150,7 +151,8 @@ pub(super) fn was_written_by(record: &Record, consumer: &str) -> bool {
         .any(|(name, value)| name == CONSUMER && value.as_deref() == Some(consumer.as_bytes()))
 }
 
-/// Key, value, and the name and value of each header, each after its length in four bytes.
+/// Serialises a record for writing in parts: its key, its value, and the name and value of each header. Each is
+/// preceded by its length in four bytes.
 pub(super) fn encode(record: &Record) -> Vec<u8> {
     let headers =
         record.headers.iter().flat_map(|(name, value)| [Some(name.as_bytes()), value.as_deref()]);
@@ -170,6 +172,7 @@ pub(super) fn digest(record: &Record) -> RecordDigest {
     RecordDigest(u32::from_be_bytes([hash[0], hash[1], hash[2], hash[3]]))
 }
 
+/// The reverse of `encode`. It replaces the key, payload and headers of `record`.
 fn decode(mut encoded: &[u8], mut record: Record) -> Option<Record> {
     let field = |encoded: &mut &[u8]| {
         let length = u32::from_be_bytes(encoded.split_off(..4)?.try_into().ok()?);
@@ -190,7 +193,7 @@ fn decode(mut encoded: &[u8], mut record: Record) -> Option<Record> {
 /// Reads the letters of one partition, and joins their parts.
 #[derive(Default)]
 pub(super) struct LetterReader {
-    /// The beginnings of letters, by consumer and name.
+    /// The parts so far of each incomplete letter, by consumer and name.
     partial: HashMap<(Option<String>, String), Vec<u8>>,
 }
 
@@ -218,14 +221,14 @@ impl LetterReader {
         let (start, total) = part.split_once('/')?;
         let start = start.parse::<usize>().ok()?;
         let total = total.parse::<usize>().ok()?;
-        let whose = (consumer.clone(), name(&copy));
-        let joined = self.partial.entry(whose.clone()).or_default();
-        // After a retry or a restart, parts overlap.
+        let letter_key = (consumer.clone(), name(&copy));
+        let joined = self.partial.entry(letter_key.clone()).or_default();
+        // After a retry or a restart, parts overlap. Append only the bytes that are new.
         joined.extend_from_slice(copy.payload.as_deref()?.get(joined.len().checked_sub(start)?..)?);
         if joined.len() < total {
             return None;
         }
-        let record = decode(&self.partial.remove(&whose)?, copy)?;
+        let record = decode(&self.partial.remove(&letter_key)?, copy)?;
         Some(Letter { record, reason, consumer, version })
     }
 }

@@ -1,12 +1,14 @@
-//! The history of a dead letter. A letter cannot be changed, so each new version of its history is a
-//! marker in its topic.
+//! Stores the *history* of a dead letter: whether an attempt to deliver its event may have run, and when.
 //!
-//! The last version is not enough: a record that was read twice has two letters, two commands can run
-//! at once, and partitions have no common order. So a version lists those that its writer has read,
-//! and all versions that nobody has replaced count.
+//! A Kafka record cannot be changed. So each new version of the history is appended to the dead-letter topic as a
+//! record of its own, a *marker*.
 //!
-//! A marker is written to each partition that holds a letter of its record. It counts in any partition,
-//! because releases up to 0.7.0 chose the partition by the marker's key.
+//! Reading only the last version is not enough: a record that was read twice has two letters, two commands can run
+//! at once, and partitions have no common order. So each version lists the versions that it replaces, which are
+//! those that its writer had read. The history is the merge of all versions that nobody has replaced.
+//!
+//! A marker is written to each partition that holds a letter of its record. When reading, it counts in any
+//! partition, because releases up to 0.7.0 chose the partition by the marker's key.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,6 +26,7 @@ const REPLACED_MAX: usize = 32;
 /// The letters and markers of one record.
 #[derive(Default)]
 pub(super) struct Entries {
+    /// The versions from all partitions.
     all: Versions,
     /// For each partition with a letter: its last letter and the markers after that. Kafka may delete
     /// everything else first.
@@ -53,7 +56,7 @@ impl Entries {
         self.lasting.keys()
     }
 
-    /// Whether this is the history, and stays so whatever Kafka deletes before the last letter.
+    /// Whether `history` is already stored, and stays stored even if Kafka deletes everything before the last letter.
     fn is_stored(&self, history: History) -> bool {
         self.lasting.values().chain([&self.all]).all(|versions| versions.history() == Some(history))
     }
@@ -65,7 +68,7 @@ impl Entries {
         }
     }
 
-    /// The versions that a new marker replaces. A partition can have one whose successor is only elsewhere.
+    /// The versions that a new marker replaces. They include one that is replaced only in another partition.
     fn current_ids(&self) -> Vec<String> {
         let sets = self.lasting.values().chain([&self.all]);
         let ids: BTreeSet<&String> = sets.flat_map(|versions| versions.current.keys()).collect();
@@ -92,6 +95,7 @@ impl Versions {
     }
 }
 
+/// The `HistoryStore` for one dead letter, while `oncegate-events dead-letters` delivers it.
 pub(super) struct LetterHistory<'a> {
     pub(super) writer: &'a DeadLetterWriter,
     pub(super) record: &'a Record,
@@ -107,15 +111,15 @@ impl HistoryStore for LetterHistory<'_> {
         self.entries.history()
     }
 
-    /// An operator who names a letter has checked that its event has not run. But the same command may
-    /// simply be repeated, so that covers an earlier return only after a check was asked for.
+    /// By naming a letter with `--return`, an operator states that its event has not run. But the operator may
+    /// just be repeating the command. So after an earlier return, naming counts only if the history asks for a check.
     fn is_checked(&self) -> bool {
         let was_returned = !self.entries.all.replaced.is_empty();
         let needs_check = self.entries.history().is_ok_and(History::needs_check);
         self.is_named && (needs_check || !was_returned)
     }
 
-    /// Even an unchanged history gets a marker, which shows that the letter was returned.
+    /// Always writes a marker, even for an unchanged history, because it shows that delivery was attempted.
     async fn write_ahead(&mut self, history: History) -> anyhow::Result<()> {
         let version = Version {
             id: format!("{:032x}", random().map_err(anyhow::Error::msg)?),

@@ -1,8 +1,8 @@
-//! The effect of a consumer with a database: inserts an outbox row, and marks the event as
-//! processed, in one transaction.
+//! Delivers a Kafka consumer's events into a database. One transaction inserts a row into the outbox table, and the
+//! event's id into the table of *processed events*. A duplicate finds its id there, and inserts nothing.
 //!
-//! Events that wait at the same time share a transaction. A relay delivers the rows later, so a slow
-//! call holds no lock here.
+//! One task owns the connection, and events that wait at the same time share a transaction. A relay delivers the
+//! outbox rows later, so a slow HTTP call holds no lock here.
 
 mod tables;
 mod values;
@@ -35,7 +35,7 @@ const SAME_ID: &str = "an event with another topic, key, type or payload had the
 pub(crate) struct ProcessedEvents {
     consumer: Arc<Consumer>,
     outbox: OutboxTables,
-    /// To the task that has the connection. `in_flight` limits its length.
+    /// The channel to the `TableWriter`. It needs no bound, because the setting `in_flight` limits the events.
     requests: OnceLock<mpsc::UnboundedSender<TableRequest>>,
 }
 
@@ -65,6 +65,7 @@ impl ProcessedEvents {
         Ok(findings)
     }
 
+    /// Sends a request to the `TableWriter`, which is started on first use. `None` if that task has ended.
     async fn ask<T>(&self, request: impl FnOnce(oneshot::Sender<T>) -> TableRequest) -> Option<T> {
         let requests = self.requests.get_or_init(|| {
             let (requests, received) = mpsc::unbounded_channel();
@@ -164,7 +165,8 @@ impl TableWriter {
     async fn try_process(&mut self, events: &[Values]) -> anyhow::Result<Vec<Verdict>> {
         let mut tables = self.take().await?;
         let verdicts = match write(&tables, events).await {
-            // One event has undone the whole transaction, or two consumers were in a deadlock.
+            // One event has undone the whole transaction, or two consumers were in a deadlock. Write the events one
+            // by one, so that only the faulty one fails.
             Err(error) if error.is_about_a_row() || error.is_deadlock() => {
                 // A migration may be the cause, so the tables are inspected again.
                 drop(tables);
@@ -196,8 +198,8 @@ impl TableWriter {
     }
 }
 
-/// A refusal is final only if it is about a value, and an invented event does not get it too. A missing
-/// partition, a trigger or a new constraint may refuse every event.
+/// The verdict for an event that the database has refused. It is final only if the error is about a value, and a
+/// sample event does not get it too. A missing partition, a trigger or a new constraint may refuse every event.
 async fn refusal(tables: &Tables, error: &DatabaseError) -> Verdict {
     let reason = format!("the outbox table refuses it: {error}");
     if !error.is_about_a_value() {
@@ -223,18 +225,19 @@ async fn write(tables: &Tables, events: &[Values]) -> Result<Vec<Verdict>, Datab
     let written = tables.session.commit(&statements).await?;
     let mut verdicts = vec![Verdict::Done; events.len()];
     let Some(compare) = &tables.compare else { return Ok(verdicts) };
+    // An event that inserted nothing had a known id. Compare digests to see whether it is really the same event.
     let repeated: Vec<usize> =
         (0..events.len()).filter(|index| written[*index].is_empty()).collect();
     if repeated.is_empty() {
         return Ok(verdicts);
     }
     statements.clear();
-    for n in &repeated {
-        statements.push((compare, &parameters[*n][..Values::IDENTITY]));
+    for index in &repeated {
+        statements.push((compare, &parameters[*index][..Values::IDENTITY]));
     }
-    for (n, others) in repeated.iter().zip(tables.session.commit(&statements).await?) {
+    for (index, others) in repeated.iter().zip(tables.session.commit(&statements).await?) {
         if !others.is_empty() {
-            verdicts[*n] = Verdict::Reject(SAME_ID.to_owned());
+            verdicts[*index] = Verdict::Reject(SAME_ID.to_owned());
         }
     }
     Ok(verdicts)

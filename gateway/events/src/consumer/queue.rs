@@ -1,13 +1,13 @@
-//! The queue of a consumer's records. Records with the same key run in order, others concurrently.
+//! The in-memory queue of a Kafka consumer. Records with the same key run in order, others concurrently.
 //!
-//! A failing record stops only its key:
+//! At most `in_flight` records run at a time. A failing record holds up only its own key:
 //!
-//! - While it waits for its next attempt, it is not in flight.
-//! - If the records behind it fill the queue, they are dropped and leave a [`Gap`]. They are read
-//!   again from the topic when their turn comes.
+//! - While it waits for its next attempt, it does not count as running.
+//! - If the records behind it fill the queue, they are dropped from memory. A [`Gap`] remembers their range of
+//!   offsets, and they are read again from the topic when their turn comes.
 //!
-//! When `in_flight` records have failed and none has succeeded, the destination may be down. New
-//! records then begin only as probes, so that an outage does not touch every record of the queue.
+//! When `in_flight` records have failed and none has succeeded, the destination may be down. New records then begin
+//! only one by one, as *probes*, so that an outage does not touch every record of the queue.
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher as _, RandomState};
@@ -32,13 +32,14 @@ pub(super) struct QueuedRecord {
     pub(super) record: Record,
     pub(super) ticket: Ticket,
     pub(super) failures: u32,
-    /// Only for [`RecordHistory`](super::record_history::RecordHistory).
+    /// What this process knows about its attempts. Use it only through
+    /// [`RecordHistory`](super::record_history::RecordHistory).
     pub(super) history: Option<History>,
     /// Why it must become a dead letter.
     pub(super) refusal: Option<String>,
 }
 
-/// The records of one key from the ticket's offset to `last`. The ticket holds back the commit.
+/// Dropped records of one key, from the ticket's offset to `last`. The ticket keeps commits from passing them.
 #[derive(Debug)]
 pub(super) struct Gap {
     pub(super) ticket: Ticket,
@@ -91,7 +92,7 @@ struct KeyState {
 pub(super) struct RecordQueue {
     /// How many may run at a time.
     in_flight: usize,
-    /// A single larger record is still accepted.
+    /// The size at which the queue is full. A single larger record is still accepted.
     bytes_max: usize,
     keys: HashMap<OrderingKey, KeyState>,
     /// First entries that have not been tried.
@@ -130,6 +131,7 @@ impl RecordQueue {
         self.records < RECORDS_MAX / 2 && self.bytes < self.bytes_max / 2
     }
 
+    /// Adds a record that was read from Kafka.
     pub(super) fn take(&mut self, record: Record, progress: &mut Progress) {
         let ticket =
             progress.take(record.topic.clone(), record.partition, record.offset, record.timestamp);
@@ -139,6 +141,7 @@ impl RecordQueue {
         let size = entry.size();
         match self.keys.get_mut(&ordering_key) {
             Some(state) => {
+                // Behind a gap of a failing key, only extend the gap. Its ticket covers this record too.
                 if let (true, Some(Entry::Gap(gap))) = (state.is_failing, state.waiting.back_mut())
                 {
                     gap.last = entry.ticket().offset;
@@ -168,7 +171,8 @@ impl RecordQueue {
         Some(next)
     }
 
-    /// Takes an entry although all recent ones have failed. The newest is the least like those.
+    /// Takes an entry even if all recent ones have failed. It takes the newest, which is least likely to share
+    /// their cause.
     pub(super) fn probe(&mut self) -> Option<Work> {
         let next = if self.is_busy() { None } else { self.ready.pop_back() }?;
         self.running += 1;
@@ -220,7 +224,7 @@ impl RecordQueue {
         self.end(work);
     }
 
-    /// Replaces a running gap by its records before `next`, and by a gap for the rest.
+    /// Replaces a running gap by `records`, which were read again up to the offset `next`, and by a gap for the rest.
     pub(super) fn fill(
         &mut self,
         ordering_key: OrderingKey,
@@ -251,7 +255,7 @@ impl RecordQueue {
         self.end(Work { ordering_key, entry: Entry::Gap(gap) });
     }
 
-    /// Makes room in a full queue: the longest lines behind failing records become gaps.
+    /// Makes room in a full queue: the longest backlogs behind failing records become gaps.
     pub(super) fn make_gaps(&mut self, progress: &mut Progress) {
         let has_gap =
             |state: &KeyState| state.waiting.iter().any(|entry| matches!(entry, Entry::Gap(_)));
@@ -260,6 +264,7 @@ impl RecordQueue {
         }
         while !self.is_half_empty() {
             let may_add = self.keys.values().filter(|state| has_gap(state)).count() < GAPS_MAX;
+            // A gap is worthwhile only for a backlog that takes 1/64 of the queue, by its records or by its bytes.
             let is_long = |state: &KeyState| {
                 let share = (state.waiting.len() * self.bytes_max / RECORDS_MAX).max(state.bytes);
                 share >= self.bytes_max / GAPS_MAX / 2

@@ -1,4 +1,7 @@
-//! The history of a queued record. It exists only while this consumer owns the record's partition.
+//! Stores the *history* of a queued Kafka record: whether an attempt to deliver it may have run, and when.
+//!
+//! The history is kept in memory, and reaches the broker in the *note* that is committed with each offset. It is
+//! available only while this consumer owns the record's partition.
 
 use std::time::SystemTime;
 
@@ -23,7 +26,7 @@ impl RecordHistory<'_> {
         Ok(listed.is_some_and(|listed| listed == digest(record)))
     }
 
-    /// Call this only when the broker has confirmed the whole letter.
+    /// Notes that the record has a dead letter. Call this only when the broker has confirmed the whole letter.
     pub(super) fn note_letter(&self, record: &Record) {
         let digest = digest(record);
         // A revoked partition has no further commit.

@@ -1,4 +1,5 @@
-//! Reads the records of a [`Gap`] from their topic again.
+//! Reads the records of a [`Gap`] from their topic again. A gap stands for records of one key that a full queue has
+//! dropped from memory, because they were waiting behind a failing record.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -24,7 +25,7 @@ impl Rereader {
         Arc::new(Self { consumer, scanner: Mutex::default() })
     }
 
-    /// The first records of the gap, and the offset before which it has no others.
+    /// Returns the first batch of the gap's records, and the offset at which the next batch begins.
     pub(super) async fn read(self: &Arc<Self>, gap: &Gap) -> Result<(Vec<Record>, i64), ReadError> {
         let this = Arc::clone(self);
         let ticket = gap.ticket.clone();
@@ -55,7 +56,7 @@ impl Rereader {
                     false => ControlFlow::Continue(()),
                 }
             })?;
-            // The end of a replica that lags is not the end of the gap.
+            // Reading nothing does not mean that the gap is empty: the broker may be a replica that lags.
             match next > ticket.offset {
                 true => Ok((records, next)),
                 false => {

@@ -1,6 +1,6 @@
-//! Where a new group starts.
+//! Applies the setting `start`, which says at which offsets a new Kafka consumer group begins to read.
 //!
-//! The start is committed for all partitions before anybody joins. So it is chosen once: a
+//! These offsets are committed for all partitions before any consumer joins the group. So they are chosen once: a
 //! rebalance skips nothing, and partitions and topics that come later are read from their beginning.
 
 use std::sync::Arc;
@@ -21,8 +21,8 @@ pub(super) async fn prepare(consumer: &Arc<Consumer>, broker: &Contact) -> Resul
         return Ok(());
     };
     loop {
-        let own = Arc::clone(consumer);
-        let done = spawn_blocking(move || commit(&own, start)).await;
+        let task_consumer = Arc::clone(consumer);
+        let done = spawn_blocking(move || commit(&task_consumer, start)).await;
         let Err(error) = done.map_err(|error| error.to_string())? else { return Ok(()) };
         if let Some(ReadError::Fatal(reason)) = error.downcast_ref() {
             return Err(reason.clone());
@@ -36,10 +36,11 @@ pub(super) async fn prepare(consumer: &Arc<Consumer>, broker: &Contact) -> Resul
     }
 }
 
+/// Commits the starting offsets, unless the group already has an offset in one of the consumer's topics.
 fn commit(consumer: &Consumer, start: Start) -> anyhow::Result<()> {
     let inspector = Inspector::connect(&consumer.kafka, Some(&consumer.group))?;
     let topics = inspector.matching(&consumer.topics);
-    if inspector.offsets(&topics)?.iter().any(|own| own.committed.is_some()) {
+    if inspector.offsets(&topics)?.iter().any(|offsets| offsets.committed.is_some()) {
         return Ok(());
     }
     let (group, time) = match start {

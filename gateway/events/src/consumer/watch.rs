@@ -30,8 +30,8 @@ const JOIN_TIME_MAX: Duration = Duration::from_secs(120);
 /// How often a warning is repeated while it applies.
 const WARNING_INTERVAL: Duration = Duration::from_secs(3_600);
 
-/// Asks the broker regularly, because a consumer that is cut off looks like an idle one. The thread is
-/// not joined, because a request takes long without a broker.
+/// Starts a thread that queries the broker regularly, because a consumer that is cut off looks like an idle one.
+/// Nobody waits for the thread to end, because a request takes long without a broker.
 ///
 /// It fires `stop` when the consumer must join its group again.
 pub(super) fn watch_broker(
@@ -83,6 +83,7 @@ struct BrokerWatch {
 }
 
 impl BrokerWatch {
+    /// One round of checks. `owned` has the partitions that are assigned to this consumer.
     fn look(&mut self, owned: &[(Arc<str>, i32)]) -> anyhow::Result<()> {
         // The client keeps the partitions of a deleted topic until it refreshes its metadata.
         let deleted = self.compare_topic_ids(owned)?;
@@ -90,22 +91,29 @@ impl BrokerWatch {
         // A broker that loses its last writes also loses the commits that it has confirmed. So the last offset
         // before a quiet time is committed again and again.
         self.progress.lock().commit_again();
-        let mut lacking = self.progress.lock().without_offset();
-        lacking.retain(exists);
-        if !lacking.is_empty() {
-            for beginning in self.scanner.beginnings(&lacking)? {
+        let mut without_offset = self.progress.lock().without_offset();
+        without_offset.retain(exists);
+        if !without_offset.is_empty() {
+            for beginning in self.scanner.beginnings(&without_offset)? {
                 self.progress.lock().begin_at(beginning);
             }
         }
-        self.find_pending(&owned.iter().filter(|one| exists(one)).cloned().collect::<Vec<_>>())
+        self.find_pending(
+            &owned.iter().filter(|partition| exists(partition)).cloned().collect::<Vec<_>>(),
+        )
     }
 
-    /// The client keeps its offset in a topic that was created again, and would skip the records before it. So does
-    /// a consumer that starts at an offset which its predecessor has committed after that.
+    /// Detects a topic that was deleted and created again, by its new id, and makes the consumer read it from the
+    /// beginning. The Kafka client would keep its old offset, and skip the new records before it. So would a
+    /// consumer that starts at an old offset which its predecessor has committed to the new topic.
     ///
     /// Returns the topics of a pattern that no longer exist.
     fn compare_topic_ids(&mut self, owned: &[(Arc<str>, i32)]) -> anyhow::Result<BTreeSet<String>> {
-        let named = self.consumer.topics.iter().filter(|own| matches!(own, Subscription::Topic(_)));
+        let named = self
+            .consumer
+            .topics
+            .iter()
+            .filter(|subscription| matches!(subscription, Subscription::Topic(_)));
         let named: BTreeSet<&str> = named.map(Subscription::as_str).collect();
         let topics = &named | &owned.iter().map(|(topic, _)| &**topic).collect();
         if topics.is_empty() {
@@ -118,6 +126,7 @@ impl BrokerWatch {
                 deleted.insert(topic.to_owned());
             }
             let Topic::Found { id, .. } = described else { continue };
+            // This broker has no topic ids.
             if id == [0, 0] {
                 continue;
             }
@@ -167,8 +176,8 @@ pub(super) async fn watch_retention(
     while !stop.is_cancelled() {
         let mut pause = CHECK_INTERVAL;
         if let Some(dedup_window) = delivery.effect.dedup_window() {
-            let own = Arc::clone(&consumer);
-            match spawn_blocking(move || warn_of_shortfalls(&own, &dedup_window)).await {
+            let task_consumer = Arc::clone(&consumer);
+            match spawn_blocking(move || warn_of_shortfalls(&task_consumer, &dedup_window)).await {
                 Ok(Ok(())) => pause = WARNING_INTERVAL,
                 Ok(Err(error)) => tracing::debug!(consumer = consumer.name, "{error:#}"),
                 Err(_) => return,

@@ -1,6 +1,7 @@
-//! The worker tasks that deliver records.
+//! The worker tasks of a Kafka consumer. They take entries from the `RecordQueue`, and deliver them.
 //!
-//! A worker takes the next record as soon as it finishes one, so no other task has to be woken.
+//! An entry is a record, or a *gap*: records that a full queue has dropped, and that must be read again. A worker
+//! takes the next entry as soon as it finishes one, so no other task has to be woken.
 
 use std::mem;
 use std::sync::Arc;
@@ -28,7 +29,7 @@ const REREAD_DELAY: Duration = Duration::from_secs(5);
 pub(super) struct Workers {
     delivery: Arc<Delivery>,
     rereader: Arc<Rereader>,
-    /// Locked after `state`.
+    /// To avoid a deadlock, lock `state` first if both are needed.
     progress: Arc<Mutex<Progress>>,
     job: JobMetrics,
     state: Mutex<WorkerState>,
@@ -56,7 +57,7 @@ impl Workers {
         job: JobMetrics,
     ) -> Arc<Self> {
         let state = Mutex::new(WorkerState {
-            // The rest is for the Kafka clients.
+            // The queue gets three quarters of the memory. The rest is for the Kafka clients.
             queue: RecordQueue::new(consumer.in_flight, consumer.memory / 4 * 3),
             flow: FlowControl::default(),
             notify_when_idle: false,
@@ -134,6 +135,7 @@ impl Workers {
         next
     }
 
+    /// Reads the records of a gap again, and puts them back into the queue.
     async fn fill(self: &Arc<Self>, ordering_key: OrderingKey, gap: Gap) {
         if !self.progress().is_current(&gap.ticket) {
             return self.state().queue.abandon(Work { ordering_key, entry: Entry::Gap(gap) });
@@ -164,7 +166,8 @@ impl Workers {
         self.end(Work { ordering_key, entry: Entry::Gap(gap) }, step);
     }
 
-    /// Notes the outcome of a step. Only a record that has left a trace is finished.
+    /// Notes the outcome of a step. A record is finished, so that its offset may be committed, only if it was
+    /// delivered, skipped, or written as a dead letter.
     fn end(self: &Arc<Self>, work: Work, step: Step) {
         let mut state = self.state();
         let is_finished = match step {

@@ -11,7 +11,8 @@ use crate::sql::quoted_table;
 /// A UUID for statements that are rolled back.
 pub(crate) const SAMPLE_UUID: &str = "00000000-0000-4000-8000-000000000000";
 
-/// Each column, with domains resolved to their base types.
+/// Each column, with domains resolved to their base types. The results are in the order of the fields of `Column`.
+/// The type modifier of `varchar(n)` and `char(n)` is n + 4.
 const COLUMNS: &str = "\
 WITH RECURSIVE typed AS (
   SELECT attnum, atttypid AS type, atttypmod AS modifier, attnotnull AS required, NULL::text AS value
@@ -33,6 +34,7 @@ FROM typed JOIN pg_type t ON t.oid = typed.type AND t.typtype <> 'd'
   LEFT JOIN pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum
 ORDER BY a.attnum";
 
+/// The properties of the table, for `Table`. `tgtype & 7 = 7` selects a row-level `BEFORE INSERT` trigger.
 const RELATION: &str = "\
 SELECT relkind = 'p', relpersistence = 'u', row_security_active(oid), quote_ident(current_user),
   current_setting('server_encoding') = 'SQL_ASCII',
@@ -129,7 +131,8 @@ pub(crate) struct Table {
 }
 
 impl Table {
-    /// If there is no such table, a [`SchemaError`] has its `definition` for the quoted name.
+    /// Reads a table. If it does not exist, the [`SchemaError`] shows the SQL that creates it, which `definition`
+    /// returns for the quoted name.
     pub(crate) async fn read(
         session: &Session,
         name: &str,

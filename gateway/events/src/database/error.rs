@@ -1,4 +1,6 @@
-//! Errors of the database: whether they concern a row, the table or the server.
+//! Classifies errors of PostgreSQL by their SQLSTATE code: whether they concern a row, the table or the server.
+//!
+//! The first two characters of a code are its class. The appendix "PostgreSQL Error Codes" of its manual lists them.
 
 use std::fmt;
 
@@ -19,6 +21,7 @@ impl DatabaseError {
         Self { message, code: None, constraint: None }
     }
 
+    /// Whether the SQLSTATE begins with one of these classes or codes.
     fn is_in(&self, prefixes: &[&str]) -> bool {
         let code = self.code.as_ref().map_or("", SqlState::code);
         prefixes.iter().any(|prefix| code.starts_with(prefix))
@@ -26,11 +29,13 @@ impl DatabaseError {
 
     /// A value was refused: by its type, a constraint, a trigger, or the size limit of an index.
     pub(crate) fn is_about_a_row(&self) -> bool {
+        // Data exception, constraint violation, PL/pgSQL error, program limit exceeded.
         self.is_in(&["22", "23", "P0", "54000"])
     }
 
     /// As [`Self::is_about_a_row`], without triggers and missing partitions, which may refuse all rows.
     pub(crate) fn is_about_a_value(&self) -> bool {
+        // PostgreSQL reports a missing partition as a check violation without a constraint.
         let is_missing_partition = self.is_in(&["23514"]) && self.constraint.is_none();
         self.is_in(&["22", "23", "54000"]) && !is_missing_partition
     }
@@ -51,11 +56,14 @@ impl DatabaseError {
 
     /// The statement would fail again, unlike after a timeout, a lock or a failover.
     pub(crate) fn is_permanent(&self) -> bool {
+        // Syntax or access rule, unsupported feature, trigger errors (09, 27), SQL routine, invalid schema, a
+        // view's check option, object not in the required state.
         self.is_about_a_row() || self.is_in(&["42", "0A", "09", "27", "2F", "3F", "44", "55000"])
     }
 
     /// The server gave up on a lock or a slow statement. The connection is sound.
     pub(crate) fn is_cancelled(&self) -> bool {
+        // Lock not available, query cancelled, transaction rollback.
         self.is_in(&["55P03", "57014", "40"])
     }
 

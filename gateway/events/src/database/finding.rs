@@ -1,4 +1,4 @@
-//! What is wrong with a table, and how much that matters.
+//! The problems that an inspection finds in the database tables of a relay or consumer, and how severe they are.
 
 use std::fmt;
 
@@ -28,6 +28,7 @@ impl TableFindings {
         self.0.push(Finding { severity, text });
     }
 
+    /// Whether any finding has this severity or a higher one.
     pub(crate) fn has(&self, severity: Severity) -> bool {
         self.0.iter().any(|finding| finding.severity >= severity)
     }

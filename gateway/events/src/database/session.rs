@@ -1,8 +1,8 @@
-//! Runs statements so that a pooler in transaction mode can be in between.
+//! A PostgreSQL connection that also works through a connection pooler in transaction mode, such as PgBouncer.
 //!
-//! Nothing outlives a transaction: statements are unnamed, and settings are `SET LOCAL`. A whole
+//! No state outlives a transaction: statements are unnamed, and settings are `SET LOCAL`. A whole
 //! transaction is sent at once, so it costs one round trip, and holds no lock while this process is
-//! slow.
+//! slow. A *probe* is a transaction that only tests a table, and is rolled back.
 
 use std::time::Duration;
 
@@ -94,7 +94,8 @@ impl Session {
         Ok(timeout(self.timeout, request).await.map_err(|_| DatabaseError::timed_out())??)
     }
 
-    /// After a failed statement the server skips the others, and `COMMIT` rolls back.
+    /// Sends `begin`, the statements and `end` without waiting in between. That is safe: after a failed statement
+    /// the server skips the others, and `COMMIT` rolls back.
     async fn pipeline(
         &self,
         begin: &str,
@@ -119,14 +120,17 @@ impl Session {
         for request in &mut sent {
             results.push(request.as_mut().take_output().expect("the request has ended")?);
         }
+        // Drop the empty results of `end` and `begin`.
         results.pop();
         results.remove(0);
         Ok(results)
     }
 }
 
-/// A claim must see what was committed while it waited for its lock, whatever the database's default
-/// isolation is. Compiling a statement takes longer than running it.
+/// The SQL that begins each transaction.
+///
+/// It sets `READ COMMITTED`, whatever the database's default is, because a relay that claims rows must see what was
+/// committed while it waited for its lock. JIT is off, because compiling a statement takes longer than running it.
 ///
 /// If this process vanishes or freezes, the server must end the transaction, whose locks block other
 /// relays. `statement_timeout` does not apply while the server waits to send a result, or waits for

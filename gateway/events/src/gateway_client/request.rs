@@ -1,5 +1,6 @@
-//! Builds the request for an event. It is the same for every attempt, because the gateway refuses a
-//! retry that differs.
+//! Builds the HTTP request that delivers an event through the gateway, and its idempotency key.
+//!
+//! The request is the same for every attempt, because the gateway refuses a retry that differs.
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Uri, header};
@@ -39,7 +40,8 @@ pub(super) fn request(
     let id = std::borrow::Cow::from(utf8_percent_encode(event.id, CONTROLS));
     insert(headers, IDEMPOTENCY_KEY, key.as_bytes())?;
     insert(headers, EVENT_ID, id.as_bytes())?;
-    // Otherwise the API's error on a route that has lost its guard looks like a proxy's, and would be retried.
+    // Ask for `Idempotency-Status` even if the route no longer deduplicates. Without that header, an error of the
+    // API would look like a proxy's, and would be retried.
     headers.insert(WANT_STATUS, HeaderValue::from_static("1"));
     headers.insert(header::CONTENT_TYPE, outgoing.content_type.clone());
     if !event.event_type.is_empty() {
@@ -68,7 +70,8 @@ pub(super) fn request(
     Ok(request)
 }
 
-/// Moves a CloudEvent from its Kafka binding to its HTTP binding, in the same mode.
+/// Converts a CloudEvent from its Kafka binding to its HTTP binding. It keeps the mode: binary if the attributes are
+/// in `ce_` headers, and otherwise structured.
 fn add_cloudevent(headers: &mut HeaderMap, event: &Event<'_>) -> Result<(), String> {
     if last_header(event.headers, "ce_id").is_none() {
         return insert(headers, header::CONTENT_TYPE, b"application/cloudevents+json");

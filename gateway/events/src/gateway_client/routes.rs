@@ -1,6 +1,9 @@
-//! What a job knows about its routes: how long the gateway remembers their keys, and whether their
-//! API responds with web pages. That comes from the gateway's policy if the settings name it, and
-//! from its responses.
+//! What a relay or consumer knows about the gateway's routes that it sends to. It learns this from responses, and
+//! from the gateway's policy if the settings name that file.
+//!
+//! - The *retention*: how long the gateway remembers a key. After that, a retry could run twice.
+//! - Whether the API responds with HTML *pages*. If it never does, a page with status 200 that the gateway has not
+//!   confirmed is from a proxy, such as a maintenance page, and the event can be retried.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -20,7 +23,7 @@ pub(super) struct KnownRoutes(Mutex<HashMap<String, KnownRoute>>);
 /// `None` means that nothing has shown it yet.
 #[derive(Clone, Copy, Default)]
 struct KnownRoute {
-    /// The shortest that is known.
+    /// The shortest retention that has been seen.
     retention: Option<Duration>,
     /// Whether any success that the gateway has confirmed was a web page.
     has_pages: Option<bool>,
@@ -55,13 +58,14 @@ impl KnownRoutes {
     }
 
     fn note(&self, route: &Route, new: KnownRoute) {
-        let mut all = self.0.lock();
-        match all.get_mut(route.path.as_str()) {
+        let mut routes = self.0.lock();
+        match routes.get_mut(route.path.as_str()) {
             Some(known) => {
                 known.retention = known.retention.into_iter().chain(new.retention).min();
+                // `None < Some(false) < Some(true)`, so one page is remembered for good.
                 known.has_pages = known.has_pages.max(new.has_pages);
             }
-            None => drop(all.insert(route.path.as_str().to_owned(), new)),
+            None => drop(routes.insert(route.path.as_str().to_owned(), new)),
         }
     }
 
@@ -93,15 +97,16 @@ pub(crate) fn remembers_for(guard: &Guard) -> Duration {
     guard.retention + guard.refuse_for
 }
 
-/// The name and the guard of the gateway's route for such requests.
+/// Finds the route of the gateway's policy that a job's requests would match. Returns its name and its *guard*, the
+/// settings for idempotency keys. It is an error if the route does not enforce keys.
 pub(crate) fn guard<'a>(
     gateway: &Gateway,
-    own: &Route,
+    configured: &Route,
     policy: &'a PolicySet,
 ) -> Result<(String, &'a Guard), String> {
     let host = gateway.url.0.host().unwrap_or_default().to_ascii_lowercase();
-    let method = own.method.sample("POST").to_ascii_uppercase();
-    let target = own.path.sample("1");
+    let method = configured.method.sample("POST").to_ascii_uppercase();
+    let target = configured.path.sample("1");
     let path = target.split('?').next().unwrap_or_default();
     let canonical = canonical(path).map_err(|error| format!("{path}: {error}"))?;
     let found = policy.route(&host, &method, &canonical);

@@ -16,7 +16,8 @@ use crate::settings::{Consumer, Kafka, Subscription};
 
 const ABSENT: &str = "this binary was built without the feature `kafka`";
 
-/// Declares a type without values, and its methods.
+/// Declares a stub type, with failing constructors from the first braces and the methods from the second. The type
+/// holds an `Infallible`, so it has no values, and `match self.0 {}` is a valid body for any method.
 macro_rules! absent {
     ($name:ident { $(fn $new:ident($($argument:ty),*);)* } { $($method:tt)* }) => {
         pub(crate) struct $name(Infallible);

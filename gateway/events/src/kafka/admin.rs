@@ -1,4 +1,4 @@
-//! Three requests of `librdkafka`'s C admin API. All calls block.
+//! Describes topics, consumer groups and settings through `librdkafka`'s C admin API. All calls block.
 //!
 //! The C API is the only way to learn a user's rights without trying a read or a write. `rdkafka` 0.40
 //! does not wrap these calls, and its admin client never asks for an OAuth token.
@@ -222,7 +222,7 @@ unsafe fn rights(get: impl FnOnce(*mut usize) -> *const Operation) -> Rights {
     // broker does not report rights, and everything is assumed to be allowed.
     let may = |operation: Operation| {
         let granting = [operation as u32, Operation::RD_KAFKA_ACL_OPERATION_ALL as u32];
-        operations.is_empty() || operations.iter().any(|own| granting.contains(own))
+        operations.is_empty() || operations.iter().any(|granted| granting.contains(granted))
     };
     Rights {
         may_read: may(Operation::RD_KAFKA_ACL_OPERATION_READ),

@@ -1,7 +1,8 @@
-//! A commit whose result can be read later, without waiting.
+//! Commits Kafka offsets asynchronously, and lets the caller poll for the result.
 //!
-//! `rdkafka` 0.40 reports the result only of a commit that blocks. On another thread, such a commit
-//! could arrive after the last one of a revoked partition, and replace its note with an older one.
+//! `rdkafka` 0.40 reports the result only of a commit that blocks. Moving that to another thread is not safe: it
+//! could arrive after the final commit of a revoked partition, and overwrite the metadata that is stored with the
+//! offset (the *offset note*) with an older version.
 #![expect(unsafe_code, reason = "rdkafka has no safe way to get the result of such a commit")]
 
 use std::ptr;

@@ -1,4 +1,4 @@
-//! The properties of each kind of client. Those that safety needs are set here and nowhere else.
+//! The `librdkafka` properties of each kind of Kafka client. Those that safety needs are set here and nowhere else.
 
 use std::time::Duration;
 
@@ -12,7 +12,8 @@ use crate::settings::{Compression, Consumer, Kafka, Mechanism, Partitioner};
 pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Just below what a broker takes in one request. The topic's own limit is the broker's to enforce.
 const RECORD_BYTES_MAX: usize = 100_000_000;
-/// Jobs have their own budgets. This bounds the records that a job has stopped waiting for.
+/// The limit of the producer's queue. Jobs limit their own writes, so this bounds the records that a job has stopped
+/// waiting for.
 const UNWRITTEN_KIB_MAX: usize = 128 << 10;
 /// How long a topic may be unknown before a write fails for that reason, and not by its timeout.
 const NEW_TOPIC_MS: &str = "10000";
@@ -41,10 +42,12 @@ fn common(kafka: &Kafka) -> ClientConfig {
         (true, Some(_)) => "sasl_ssl",
     };
     config.set("bootstrap.servers", kafka.brokers.join(",")).set("security.protocol", protocol);
-    let is_named =
+    let has_ca_variable =
         ["SSL_CERT_FILE", "SSL_CERT_DIR"].iter().any(|name| std::env::var_os(name).is_some());
-    // An OpenSSL that is linked statically does not know where this machine has its certificates.
-    if let Some(location) = kafka.ca_file.as_deref().or((kafka.tls && !is_named).then_some("probe"))
+    // An OpenSSL that is linked statically does not know where this machine has its certificates. With the value
+    // `probe`, librdkafka searches the usual locations.
+    if let Some(location) =
+        kafka.ca_file.as_deref().or((kafka.tls && !has_ca_variable).then_some("probe"))
     {
         config.set("ssl.ca.location", location);
     }
@@ -72,13 +75,15 @@ fn common(kafka: &Kafka) -> ClientConfig {
     config
 }
 
+/// The properties of every client that reads.
+///
 /// Offsets are committed manually, after the effect. An offset that the broker no longer has is an
 /// error. It is never reset, because the records in between would be lost silently.
 ///
 /// The client prefetches about `bytes`, and one more response from each broker. It unpacks a whole
 /// response at once, and gzip can grow a thousandfold, so a response is small.
 fn reading(kafka: &Kafka, bytes: usize) -> ClientConfig {
-    let response = (bytes / 64).max(16 << 10).to_string();
+    let fetch_bytes = (bytes / 64).max(16 << 10).to_string();
     let mut config = common(kafka);
     config
         .set("enable.auto.commit", "false")
@@ -90,8 +95,8 @@ fn reading(kafka: &Kafka, bytes: usize) -> ClientConfig {
         // The limit in bytes counts only values. Each record takes a few hundred bytes more.
         .set("queued.min.messages", (bytes >> 8).to_string())
         // The broker sends a larger batch alone.
-        .set("fetch.max.bytes", &response)
-        .set("message.max.bytes", &response)
+        .set("fetch.max.bytes", &fetch_bytes)
+        .set("message.max.bytes", &fetch_bytes)
         .set("fetch.queue.backoff.ms", FETCH_BACKOFF_MS);
     config
 }

@@ -1,6 +1,7 @@
-//! What every client needs from `librdkafka`'s callbacks: OAuth tokens, and why connections fail.
+//! The `librdkafka` callbacks that all Kafka clients share. They supply OAuth tokens, and record connection errors.
 //!
-//! A request without a connection only reports a timeout. The cause comes through the callback.
+//! A request without a connection only reports a timeout. The cause, such as a refused login, comes through the
+//! error callback, and is added to the message here.
 
 use std::error::Error;
 use std::sync::Arc;

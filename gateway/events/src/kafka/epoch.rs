@@ -12,6 +12,7 @@ use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use crate::offset_note::OffsetNote;
 use crate::progress::Position;
 
+/// `librdkafka` reports an unknown epoch as -1.
 fn known(epoch: i32) -> Option<i32> {
     (epoch >= 0).then_some(epoch)
 }
@@ -24,17 +25,17 @@ pub(super) fn of_message(message: &BorrowedMessage<'_>) -> Option<i32> {
 /// The elements of a list that have an offset.
 pub(super) fn positions(list: &TopicPartitionList) -> Vec<Position> {
     let elements = list.elements().into_iter().enumerate();
-    let positions = elements.filter_map(|(index, one)| {
-        let Offset::Offset(next) = one.offset() else { return None };
+    let positions = elements.filter_map(|(index, element)| {
+        let Offset::Offset(next) = element.offset() else { return None };
         // SAFETY: the list is borrowed, and the index is that of one of its elements.
         let epoch =
             unsafe { c::rd_kafka_topic_partition_get_leader_epoch((*list.ptr()).elems.add(index)) };
         Some(Position {
-            topic: one.topic().into(),
-            partition: one.partition(),
+            topic: element.topic().into(),
+            partition: element.partition(),
             next,
             epoch: known(epoch),
-            note: OffsetNote::parse(one.metadata()),
+            note: OffsetNote::parse(element.metadata()),
         })
     });
     positions.collect()

@@ -22,7 +22,7 @@ const CONNECT_TIMEOUTS_MS: [u64; 4] = [500, 1_500, 3_000, 7_000];
 const EVENTS_WAIT: Duration = Duration::from_millis(10);
 /// The pause before a group's coordinator is asked again.
 const COORDINATOR_PAUSE: Duration = Duration::from_millis(200);
-/// It fetches no records.
+/// Small, because this client fetches no records.
 const PREFETCH_BYTES: usize = 64 << 10;
 
 /// A connection to the cluster.
@@ -41,8 +41,9 @@ impl Inspector {
             config::observer(kafka, group, PREFETCH_BYTES).create_with_context(context.clone());
         let consumer: BaseConsumer<Context> =
             consumer.context("the Kafka client cannot be set up")?;
-        let serve = || while consumer.poll(EVENTS_WAIT).is_some() {};
-        serve();
+        // Polling runs the client's callbacks, which fetch the OAuth token and record errors.
+        let run_callbacks = || while consumer.poll(EVENTS_WAIT).is_some() {};
+        run_callbacks();
         for timeout in CONNECT_TIMEOUTS_MS.map(Duration::from_millis) {
             if let Ok(metadata) = consumer.fetch_metadata(None, timeout) {
                 let topics = metadata.topics().iter().map(|topic| {
@@ -51,7 +52,7 @@ impl Inspector {
                 let broker = metadata.brokers().first().map_or(0, |broker| broker.id());
                 return Ok(Self { topics: topics.collect(), broker, consumer });
             }
-            serve();
+            run_callbacks();
             if let Some(reason) = context.refusal() {
                 return Err(super::types::ReadError::Fatal(reason).into());
             }
@@ -61,7 +62,8 @@ impl Inspector {
 
     /// The existing topics that these names and patterns select, with their numbers of partitions.
     pub(crate) fn matching(&self, subscriptions: &[Subscription]) -> Vec<(Arc<str>, i32)> {
-        let is_selected = |name: &str| subscriptions.iter().any(|own| own.matches(name));
+        let is_selected =
+            |name: &str| subscriptions.iter().any(|subscription| subscription.matches(name));
         let selected = self.topics.iter().filter(|(name, _)| is_selected(name));
         selected.map(|(name, partitions)| (Arc::clone(name), *partitions)).collect()
     }
@@ -80,11 +82,11 @@ impl Inspector {
             let group = admin::group(self.client(), name);
             let code =
                 group.as_ref().err().and_then(|error| error.downcast_ref::<RDKafkaErrorCode>());
-            let is_passing = matches!(
+            let is_transient = matches!(
                 code,
                 Some(CoordinatorLoadInProgress | CoordinatorNotAvailable | NotCoordinator)
             );
-            if !is_passing || begun.elapsed() > REQUEST_TIMEOUT {
+            if !is_transient || begun.elapsed() > REQUEST_TIMEOUT {
                 return group.with_context(|| format!("the group {name}"));
             }
             std::thread::sleep(COORDINATOR_PAUSE);
@@ -115,12 +117,12 @@ impl Inspector {
         }
         let committed = self.consumer.committed_offsets(partitions, REQUEST_TIMEOUT)?;
         let mut offsets = Vec::new();
-        for one in committed.elements() {
-            one.error()?;
-            let committed = one.offset().to_raw().filter(|offset| *offset >= 0);
+        for element in committed.elements() {
+            element.error()?;
+            let committed = element.offset().to_raw().filter(|offset| *offset >= 0);
             offsets.push(Offsets {
-                topic: one.topic().into(),
-                partition: one.partition(),
+                topic: element.topic().into(),
+                partition: element.partition(),
                 committed,
             });
         }
@@ -139,10 +141,16 @@ impl Inspector {
         if let Some(time) = time {
             let millis = time.duration_since(UNIX_EPOCH)?.as_millis().try_into()?;
             let found = self.look_up(partitions(topics, Offset::Offset(millis))?)?;
-            for one in
-                found.elements().iter().filter(|one| matches!(one.offset(), Offset::Offset(_)))
+            for element in found
+                .elements()
+                .iter()
+                .filter(|element| matches!(element.offset(), Offset::Offset(_)))
             {
-                start.set_partition_offset(one.topic(), one.partition(), one.offset())?;
+                start.set_partition_offset(
+                    element.topic(),
+                    element.partition(),
+                    element.offset(),
+                )?;
             }
         }
         Ok(self.consumer.commit(&start, CommitMode::Sync)?)
@@ -150,7 +158,7 @@ impl Inspector {
 
     fn look_up(&self, times: TopicPartitionList) -> KafkaResult<TopicPartitionList> {
         let offsets = self.consumer.offsets_for_times(times, REQUEST_TIMEOUT)?;
-        offsets.elements().iter().try_for_each(|one| one.error())?;
+        offsets.elements().iter().try_for_each(|element| element.error())?;
         Ok(offsets)
     }
 }

@@ -113,11 +113,13 @@ impl Member {
             drop(pending);
             match start_offsets(consumer, partitions, REQUEST_TIMEOUT) {
                 Ok(partitions) => {
-                    for one in
-                        partitions.elements().iter().filter(|one| one.offset() == Offset::Beginning)
+                    for element in partitions
+                        .elements()
+                        .iter()
+                        .filter(|element| element.offset() == Offset::Beginning)
                     {
-                        let topic = one.topic();
-                        let partition = one.partition();
+                        let topic = element.topic();
+                        let partition = element.partition();
                         tracing::info!(
                             topic,
                             partition,
@@ -153,9 +155,9 @@ impl Member {
         progress.is_member = true;
         self.client.has_worked();
         for partition in partitions.elements() {
-            let own = progress.own(partition.topic(), partition.partition());
+            let owned = progress.own(partition.topic(), partition.partition());
             if partition.offset() == Offset::Beginning {
-                own.start_without_offset();
+                owned.start_without_offset();
             }
         }
         for start in positions(partitions) {
@@ -205,11 +207,11 @@ pub(super) fn start_offsets<C: ConsumerContext>(
     timeout: Duration,
 ) -> KafkaResult<TopicPartitionList> {
     let positions = consumer.committed_offsets(partitions, timeout)?;
-    for mut one in positions.elements() {
+    for mut element in positions.elements() {
         // With an error the offset is unknown, not missing.
-        one.error()?;
-        if one.offset() == Offset::Invalid {
-            one.set_offset(Offset::Beginning)?;
+        element.error()?;
+        if element.offset() == Offset::Invalid {
+            element.set_offset(Offset::Beginning)?;
         }
     }
     Ok(positions)

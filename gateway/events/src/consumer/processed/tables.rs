@@ -1,4 +1,10 @@
-//! Inspects the two tables of a consumer, and builds its statements for them.
+//! Inspects the two tables of a consumer that writes to a database, and builds the SQL statements for them.
+//!
+//! The tables are the outbox, and the table of processed events, which has the ids that were seen. The application
+//! owns both, so the statements adapt to their columns and types.
+//!
+//! The parameters of an event are `$1` its id, `$2` the consumer, `$3` a digest of its content, `$4` its key,
+//! `$5` its type, `$6` its payload, `$7` its headers, and `$8` the id of its outbox row.
 
 use tokio_postgres::types::Type;
 
@@ -47,11 +53,12 @@ struct Insert<'a> {
 impl<'a> Insert<'a> {
     /// Casts text to the column's type. The first value for a column counts.
     fn set(&mut self, column: &'a Column, value: &str) {
-        if !self.values.iter().any(|(own, _)| own.name == column.name) {
+        if !self.values.iter().any(|(assigned, _)| assigned.name == column.name) {
             self.values.push((column, format!("({value})::{}", column.base_type)));
         }
     }
 
+    /// Sets a column only if the table has it, and has no default for it.
     fn set_default(&mut self, name: &str, value: &str) {
         if let Some(column) = self.table.column(name).filter(|column| !column.fills_itself()) {
             self.set(column, value);
@@ -60,7 +67,10 @@ impl<'a> Insert<'a> {
 
     /// The expression for a column, if it gets a value.
     fn value(&self, name: &str) -> Option<&str> {
-        self.values.iter().find(|(own, _)| own.name == name).map(|(_, value)| value.as_str())
+        self.values
+            .iter()
+            .find(|(assigned, _)| assigned.name == name)
+            .map(|(_, value)| value.as_str())
     }
 
     /// The first of these columns that the table has.
@@ -74,7 +84,8 @@ impl<'a> Insert<'a> {
     /// The statement up to its last value. It fails if a required column gets none, unless a trigger
     /// may give it one.
     fn sql(&self) -> Result<String, SchemaError> {
-        let is_set = |column: &Column| self.values.iter().any(|(own, _)| own.name == column.name);
+        let is_set =
+            |column: &Column| self.values.iter().any(|(assigned, _)| assigned.name == column.name);
         let mut required = self.table.columns.iter().filter(|column| column.is_required);
         if let Some(column) = required.find(|column| !column.fills_itself() && !is_set(column))
             && !self.table.has_insert_trigger
@@ -111,21 +122,21 @@ impl Tables {
         let processed = Table::read(&session, &settings.processed, definition).await?;
         let mut findings = TableFindings::default();
         let mut sample = Values::default();
-        let mark = mark_processed(&processed)?;
-        let row = outbox_row(&outbox, &settings.layout, &mut sample)?;
-        let id = mark.column(&["event_id"])?;
-        let name = mark.column(&["consumer_id"])?;
+        let processed_insert = mark_processed(&processed)?;
+        let outbox_insert = outbox_row(&outbox, &settings.layout, &mut sample)?;
+        let id = processed_insert.column(&["event_id"])?;
+        let name = processed_insert.column(&["consumer_id"])?;
         (sample.id, sample.consumer) = (id.sample().to_owned(), consumer.outgoing.consumer.clone());
-        let has_digest = mark.values.iter().any(|(column, _)| column.name == "digest");
+        let has_digest = processed_insert.values.iter().any(|(column, _)| column.name == "digest");
         let is_own_and_old = format!("consumer_id = {} AND {IS_OLD}", literal(&sample.consumer));
         let tables = Self {
             session,
             process: format!(
                 "WITH seen AS ({} ON CONFLICT (event_id, consumer_id) DO NOTHING RETURNING 1)\n\
                  {} FROM seen{} RETURNING 1",
-                mark.sql()?,
-                row.sql()?,
-                unless_present(&row, &settings.layout)
+                processed_insert.sql()?,
+                outbox_insert.sql()?,
+                unless_present(&outbox_insert, &settings.layout)
             ),
             compare: has_digest.then(|| {
                 format!(
@@ -155,7 +166,7 @@ impl Tables {
             let sql = format!("ALTER TABLE {} ADD COLUMN digest bytea;", processed.name);
             findings.add(Severity::Warning, format!("{text}\n{sql}"));
         }
-        for (column, _) in row.values.iter().filter(|(_, value)| value.contains("$6")) {
+        for (column, _) in outbox_insert.values.iter().filter(|(_, value)| value.contains("$6")) {
             if let Some(max) = column.length_max {
                 let name = quoted(&column.name);
                 let text = format!(
@@ -240,6 +251,7 @@ impl Tables {
     }
 }
 
+/// The `INSERT` into the table of processed events.
 fn mark_processed(table: &Table) -> Result<Insert<'_>, SchemaError> {
     let mut insert = Insert { table, values: Vec::new() };
     insert.set(insert.column(&["event_id"])?, "$1");
@@ -252,7 +264,8 @@ fn mark_processed(table: &Table) -> Result<Insert<'_>, SchemaError> {
     Ok(insert)
 }
 
-/// The row in the outbox. It supplies the id, and what an ORM leaves to the application: status and times.
+/// The `INSERT` into the outbox. It also sets the id, and what an ORM leaves to the application: status and times.
+/// It fills `sample` with values that these columns accept.
 fn outbox_row<'a>(
     table: &'a Table,
     layout: &Layout,
@@ -299,8 +312,8 @@ fn takes_derived_id(id: &Column) -> bool {
     (id.base_type == "uuid" || is_free_text) && (id.is_insertable || !id.fills_itself())
 }
 
-/// The condition that skips an event whose row has outlived its processed id, as a parked row can. A
-/// unique index would refuse the same id, and the duplicate would become a dead letter.
+/// A `WHERE` clause that skips an event whose outbox row still exists. A parked row can outlive its entry in the
+/// table of processed events. A unique index would then refuse its id, and the duplicate would become a dead letter.
 ///
 /// Only a row with the same key, type and payload counts. Another event with that id is no duplicate.
 fn unless_present(row: &Insert<'_>, layout: &Layout) -> String {

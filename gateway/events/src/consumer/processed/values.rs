@@ -1,4 +1,4 @@
-//! What a record becomes in the two tables.
+//! Converts a Kafka record to the SQL parameters that insert it into the outbox and the table of processed events.
 
 use bytes::Bytes;
 use oncegate_core::hex;
@@ -47,7 +47,7 @@ impl ToSql for Payload {
 }
 
 impl Values {
-    /// How many of the parameters identify the event.
+    /// How many of the first parameters identify the event: id, consumer and digest.
     pub(super) const IDENTITY: usize = 3;
     /// The parameters with its key, its type and its payload.
     pub(super) const CONTENTS: [&str; 3] = ["$4", "$5", "$6"];
@@ -57,6 +57,7 @@ impl Values {
         let topic = record.topic.as_bytes();
         let kind = event_type.as_bytes();
         for part in [Some(topic), Some(kind), record.key.as_deref(), record.payload.as_deref()] {
+            // The length separates the parts. `u64::MAX` stands for null, which differs from empty.
             digest.update(part.map_or(u64::MAX, |part| part.len() as u64).to_le_bytes());
             digest.update(part.unwrap_or_default());
         }
@@ -106,6 +107,7 @@ fn row_id(consumer: &str, event_id: &str) -> String {
         digest.update(part);
     }
     let mut bytes = digest.finalize();
+    // Set the version and variant bits.
     bytes[6] = bytes[6] & 0x0f | 0x80;
     bytes[8] = bytes[8] & 0x3f | 0x80;
     [0..4, 4..6, 6..8, 8..10, 10..16].map(|group| hex(&bytes[group])).join("-")
