@@ -1,5 +1,9 @@
-//! The records of a partition whose dead letters the broker has confirmed. An [offset note](crate::offset_note)
-//! lists them, so that the next owner does not send a record that an operator may also return.
+//! The records of a Kafka partition that already have a *dead letter*: a copy, confirmed by the broker, in
+//! the topic for undeliverable events.
+//!
+//! The list is committed with the group's offset, in an [offset note](crate::offset_note). So the next
+//! owner of the partition skips these records. Otherwise it could send a record that an operator also sends
+//! again from its dead letter.
 //!
 //! A record that is skipped by mistake is lost. An offset alone does not identify a record: its topic may have
 //! been created again, a broker may have lost the end of its partition, and a mirror copies notes to a cluster

@@ -1,6 +1,8 @@
-//! The program's metrics, and the readiness of each job.
+//! The Prometheus metrics of `oncegate-events`, and the readiness of each job. A *job* is a relay or a
+//! consumer.
 //!
-//! The label `task` is the configured name of a relay or a consumer. Prometheus reserves `job`.
+//! The label `task` is the configured name of a relay or a consumer. It is not called `job`, because
+//! Prometheus reserves that label.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -70,7 +72,9 @@ type FloatGauge = Gauge<f64, AtomicU64>;
 #[derive(Default)]
 struct Health {
     has_begun: bool,
+    /// Why the job has stopped, if it has.
     stopped: Option<String>,
+    /// Why the job cannot use each peer. An entry without a reason means that the peer works.
     cut_off: BTreeMap<Peer, Failures>,
 }
 
@@ -85,7 +89,7 @@ struct Failures {
 
 struct Refusal {
     reason: String,
-    /// From then on, a success on another route ends it.
+    /// After this time, a success on another route also clears the refusal.
     until: Instant,
 }
 
@@ -185,16 +189,18 @@ impl Metrics {
     /// Why jobs are not ready, one per line; empty if all are.
     pub(crate) fn unready_reasons(&self) -> String {
         let health = self.health.lock();
-        let line =
-            |(job, own): (&String, &Health)| Some(format!("{job}: {}\n", own.unready_reason()?));
+        let line = |(job, job_health): (&String, &Health)| {
+            Some(format!("{job}: {}\n", job_health.unready_reason()?))
+        };
         health.iter().filter_map(line).collect()
     }
 
     /// Each job that has stopped, with its reason.
     pub(crate) fn stop_reasons(&self) -> Vec<String> {
         let health = self.health.lock();
-        let line =
-            |(job, own): (&String, &Health)| Some(format!("{job}: {}", own.stopped.as_ref()?));
+        let line = |(job, job_health): (&String, &Health)| {
+            Some(format!("{job}: {}", job_health.stopped.as_ref()?))
+        };
         health.iter().filter_map(line).collect()
     }
 
@@ -222,12 +228,13 @@ impl JobMetrics {
         change(self.all.health.lock().entry(self.name.clone()).or_default());
     }
 
-    /// Notes that it has accepted its table, or joined its group.
+    /// Notes that the job has accepted its table, or joined its group.
     pub(crate) fn has_begun(&self) {
         self.change_health(|health| health.has_begun = true);
     }
 
-    /// Sets why it has stopped, or that it works again. A delivery also shows the latter.
+    /// Sets why the job has stopped. `None` means that it works again. `count` also clears the reason when
+    /// an event is delivered.
     pub(crate) fn set_stopped(&self, reason: Option<String>) {
         self.all.stopped.get_or_create(&self.label()).set(reason.is_some().into());
         self.change_health(|health| health.stopped = reason);
@@ -295,6 +302,7 @@ pub(crate) struct Contact {
 }
 
 impl Contact {
+    /// Notes a successful contact, and clears all failures of this peer.
     pub(crate) fn reached(&self) {
         self.note_time();
         self.forget_failure();
@@ -317,8 +325,8 @@ impl Contact {
         self.change_failures(|failures| failures.general = Some(first_line(reason).to_owned()));
     }
 
-    /// Makes the job unready until it reaches this route. A success on another route ends that only
-    /// after `duration`.
+    /// Makes the job unready until it reaches this route. A success on another route clears the refusal
+    /// only after `duration`.
     pub(crate) fn refused(&self, route: &str, reason: &str, duration: Duration) {
         let separator = if route.is_empty() { "" } else { ": " };
         let reason = format!("{route}{separator}{}", first_line(reason));
@@ -330,8 +338,8 @@ impl Contact {
         });
     }
 
-    /// Call this when no event is unfinished. Another process may have delivered the one that failed,
-    /// so that this one has no reason to try again.
+    /// Clears all failures. Call this when no event is unfinished: another process may have delivered the
+    /// event that failed, and this process would then never retry it and see a success.
     pub(crate) fn forget_failure(&self) {
         if self.is_cut_off.get() > 0 {
             self.change_failures(|failures| *failures = Failures::default());

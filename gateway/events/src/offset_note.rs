@@ -1,6 +1,8 @@
-//! What a consumer stores with each committed offset, in Kafka's metadata for it. So the next owner of the partition
-//! knows which topic the offset belongs to, which of the later records may have run, and which have
-//! a dead letter.
+//! The *offset note*: text that a consumer commits with each offset, in Kafka's metadata field for that
+//! offset.
+//!
+//! It tells the next owner of the partition which topic the offset belongs to, which of the later records
+//! may already have run, and which have a dead letter (a copy in the topic for undeliverable events).
 
 use std::fmt;
 use std::ops::Range;
@@ -17,8 +19,9 @@ const RANGES_MAX: usize = 64;
 /// **This is a stored format:**
 /// `oncegate topic=CLUSTER/ID sent=SECONDS,OFFSET retention=BOUNDS not-run=SET check=SET letters=LIST`.
 ///
-/// Each field may be missing. 0.6.0 reads only the first two, so `sent` alone must cover every attempt.
-/// 0.7.0 does not read `letters`, so the other fields must hold for those records too.
+/// Each field may be missing. Release 0.6.0 reads only the first two, so `sent` alone must cover every
+/// attempt. Release 0.7.0 does not read `letters`, so the other fields must also be true of the records
+/// that it lists.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct OffsetNote {
     pub(crate) topic: Option<TopicId>,
@@ -31,7 +34,7 @@ pub(crate) struct OffsetNote {
     pub(crate) letters: LetterList,
 }
 
-/// A topic that is created again gets another id.
+/// Identifies a topic. One that is deleted and created again under the same name gets another id.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TopicId {
     pub(crate) cluster: String,
@@ -43,6 +46,7 @@ pub(crate) struct TopicId {
 pub(crate) struct Sent {
     pub(crate) since: SystemTime,
     pub(crate) end: i64,
+    /// For how long the gateway remembers the keys of those records.
     pub(crate) retention: Retention,
 }
 
@@ -62,7 +66,8 @@ impl Sent {
 }
 
 impl TopicId {
-    /// Offsets that were mirrored from another cluster come with its notes, and are valid.
+    /// Whether the topic was created again since `earlier`. An id from another cluster does not count:
+    /// offsets that were mirrored from there come with that cluster's notes, and are valid.
     pub(crate) fn replaces(&self, earlier: &Self) -> bool {
         self.cluster == earlier.cluster && self.id != earlier.id
     }
@@ -86,7 +91,7 @@ impl OffsetNote {
         Self { topic, sent, not_run: set("not-run="), needs_check: set("check="), letters }
     }
 
-    /// What it says about one record.
+    /// What the note says about earlier attempts to deliver the record at `offset`.
     pub(crate) fn history(&self, offset: i64) -> History {
         match self.sent.filter(|sent| offset < sent.end && !self.not_run.contains(offset)) {
             Some(sent) => {
@@ -126,33 +131,35 @@ impl fmt::Display for OffsetNote {
 }
 
 impl OffsetSet {
-    /// As many of these ascending ranges as fit.
+    /// The set of these ascending ranges. Adjacent ones are merged, and those beyond `RANGES_MAX` are left
+    /// out.
     pub(crate) fn first_of(ranges: impl Iterator<Item = Range<i64>>) -> Self {
-        let mut all = Vec::<[i64; 2]>::new();
+        let mut merged = Vec::<[i64; 2]>::new();
         for range in ranges {
-            let is_full = all.len() >= RANGES_MAX;
-            match all.last_mut().filter(|[_, end]| *end == range.start) {
+            let is_full = merged.len() >= RANGES_MAX;
+            match merged.last_mut().filter(|[_, end]| *end == range.start) {
                 Some([_, end]) => *end = range.end,
                 None if is_full => break,
-                None => all.push([range.start, range.end]),
+                None => merged.push([range.start, range.end]),
             }
         }
-        Self(all)
+        Self(merged)
     }
 
-    /// Adds an offset. A full set also gains the offsets between its two closest ranges.
+    /// Adds an offset. If that makes too many ranges, the two closest are merged, so the set also gains the
+    /// offsets between them.
     pub(crate) fn cover(&mut self, offset: i64) {
         if self.contains(offset) {
             return;
         }
-        let all = &mut self.0;
-        all.insert(all.partition_point(|[start, _]| *start < offset), [offset, offset + 1]);
-        if all.len() > RANGES_MAX
+        let ranges = &mut self.0;
+        ranges.insert(ranges.partition_point(|[start, _]| *start < offset), [offset, offset + 1]);
+        if ranges.len() > RANGES_MAX
             && let Some(later) =
-                (1..all.len()).min_by_key(|index| all[*index][0] - all[index - 1][1])
+                (1..ranges.len()).min_by_key(|index| ranges[*index][0] - ranges[index - 1][1])
         {
-            let [_, end] = all.remove(later);
-            all[later - 1][1] = end;
+            let [_, end] = ranges.remove(later);
+            ranges[later - 1][1] = end;
         }
     }
 

@@ -1,4 +1,5 @@
-//! What a job sends with each event, apart from its payload: the name in its key, and headers.
+//! What a relay or a consumer sends with each event, apart from its payload: the consumer name that is part
+//! of the idempotency key, and headers.
 
 use http::HeaderValue;
 
@@ -8,8 +9,8 @@ use crate::template::Template;
 /// W3C Trace Context. It is always passed on.
 pub(crate) const TRACE_CONTEXT: [&str; 2] = ["traceparent", "tracestate"];
 
-/// Headers that decide how a request is framed, routed, authenticated or deduplicated. A producer
-/// never chooses them. A final `*` matches any rest.
+/// Headers that decide how a request is framed, routed, authenticated or deduplicated. A producer never
+/// chooses them. A final `*` matches any suffix.
 const RESERVED: [&str; 21] = [
     "authorization",
     "connection",
@@ -40,11 +41,11 @@ pub(crate) struct Outgoing {
     /// The second part of each idempotency key.
     pub(crate) consumer: String,
     pub(crate) content_type: HeaderValue,
-    /// Which of the event's own headers are passed on. A final `*` matches any rest.
+    /// Which of the event's own headers are passed on. A final `*` matches any suffix.
     pub(crate) pass_headers: Vec<String>,
     /// Further headers. They replace the event's own.
     pub(crate) headers: Vec<(String, Template)>,
-    /// Whether the events are CloudEvents, and stay so in a request.
+    /// Whether the events are CloudEvents, and are sent as CloudEvents in requests too.
     pub(crate) is_cloudevents: bool,
 }
 
@@ -53,14 +54,15 @@ impl Outgoing {
     pub(crate) fn passed<'a>(&'a self, headers: &'a [Header]) -> impl Iterator<Item = &'a Header> {
         headers.iter().filter(|(name, _)| {
             let mut chosen = self.pass_headers.iter().map(String::as_str);
-            let is_replaced = self.headers.iter().any(|(own, _)| own.eq_ignore_ascii_case(name));
+            let is_replaced =
+                self.headers.iter().any(|(added, _)| added.eq_ignore_ascii_case(name));
             !is_replaced
-                && (TRACE_CONTEXT.iter().any(|own| matches(own, name))
-                    || chosen.any(|own| matches(own, name)))
+                && (TRACE_CONTEXT.iter().any(|pattern| matches(pattern, name))
+                    || chosen.any(|pattern| matches(pattern, name)))
         })
     }
 
-    /// The headers of `headers`, with the event's values.
+    /// The configured `headers`, with their placeholders filled from the event.
     pub(crate) fn added(&self, event: &Event<'_>) -> Result<Vec<Header>, String> {
         let render =
             |(name, value): &(String, Template)| Ok((name.clone(), Some(value.bytes(event)?)));
@@ -82,7 +84,9 @@ pub(crate) fn is_reserved(name: &str) -> bool {
 
 fn matches(pattern: &str, name: &str) -> bool {
     match pattern.strip_suffix('*') {
-        Some(start) => name.get(..start.len()).is_some_and(|own| own.eq_ignore_ascii_case(start)),
+        Some(start) => {
+            name.get(..start.len()).is_some_and(|prefix| prefix.eq_ignore_ascii_case(start))
+        }
         None => name.eq_ignore_ascii_case(pattern),
     }
 }

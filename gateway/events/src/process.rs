@@ -1,4 +1,4 @@
-//! Starts all jobs, restarts those that stop, and shuts them down on a signal.
+//! Starts all jobs (relays and consumers), restarts those that stop, and shuts them down on a signal.
 
 use std::io::Write;
 use std::sync::Arc;
@@ -34,11 +34,18 @@ pub(crate) async fn run(settings: Settings) -> anyhow::Result<()> {
     })?;
     writeln!(output(), "admin on http://{}", listener.local_addr()?)?;
     tokio::spawn(crate::admin::serve(listener, Arc::clone(&metrics), stop.clone()));
-    // All jobs are known before the first can stop.
-    let relays: Vec<_> =
-        settings.relays.into_iter().map(|own| (metrics.job(&own.name), Arc::new(own))).collect();
-    let consumers: Vec<_> =
-        settings.consumers.into_iter().map(|own| (metrics.job(&own.name), Arc::new(own))).collect();
+    // Register all jobs before starting any. Otherwise an early failure could look as if all jobs had
+    // stopped.
+    let relays: Vec<_> = settings
+        .relays
+        .into_iter()
+        .map(|config| (metrics.job(&config.name), Arc::new(config)))
+        .collect();
+    let consumers: Vec<_> = settings
+        .consumers
+        .into_iter()
+        .map(|config| (metrics.job(&config.name), Arc::new(config)))
+        .collect();
     let mut jobs = JoinSet::new();
     for (number, (job, relay)) in relays.into_iter().enumerate() {
         jobs.spawn(supervise(job, stop.clone(), move |stop, job| {
@@ -72,8 +79,8 @@ async fn supervise<Running>(
 {
     let mut failures = 0_u32;
     loop {
-        let own_stop = stop.child_token();
-        let mut running = tokio::spawn(start(own_stop.clone(), job.clone()));
+        let job_stop = stop.child_token();
+        let mut running = tokio::spawn(start(job_stop.clone(), job.clone()));
         let ended = match timeout(RECOVERED_AFTER, &mut running).await {
             Ok(ended) => ended,
             Err(_) => {
@@ -83,7 +90,7 @@ async fn supervise<Running>(
             }
         };
         // This ends the job's background tasks.
-        own_stop.cancel();
+        job_stop.cancel();
         let Err(reason) = ended.unwrap_or_else(|error| Err(error.to_string())) else { return };
         tracing::error!(task = job.name, "stopped: {reason}");
         job.set_stopped(Some(reason));

@@ -1,4 +1,4 @@
-//! Tracks which offsets of each partition are read and finished.
+//! Tracks which offsets a Kafka consumer has read and finished in each partition, and which it may commit.
 //!
 //! Records finish in any order, and an offset is committed only when all before it are finished.
 //! The records of a revoked partition are forgotten: they count neither as finished nor as pending.
@@ -33,22 +33,25 @@ pub(crate) struct Position {
 
 type TopicPartition = (Arc<str>, i32);
 
-/// Identifies a record that was read, under one ownership of its partition.
+/// A handle for a record that was read. It is valid only until the record's partition is revoked.
 #[derive(Clone, Debug)]
 pub(crate) struct Ticket {
     pub(crate) topic_partition: TopicPartition,
     pub(crate) offset: i64,
+    /// The number of the assignment under which the record was read. A partition gets a new number each
+    /// time that it is assigned to this consumer.
     pub(crate) ownership: u64,
     /// Tells two tickets for one offset apart.
     serial: u64,
 }
 
-/// This consumer does not have the history of a record, so it must not send the record.
+/// Why this consumer does not know the earlier attempts of a record, and so must not send it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NotOwned {
     /// Its partition was revoked after it was read.
     Revoked,
-    /// Its partition was assigned before the broker had returned the group's note.
+    /// Its partition was assigned before the broker had returned the group's `OffsetNote`, which describes
+    /// those attempts.
     WithoutNote,
 }
 
@@ -56,7 +59,9 @@ pub(crate) enum NotOwned {
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
     partitions: HashMap<TopicPartition, Partition>,
+    /// How many partitions have been assigned so far. It gives each assignment its number.
     ownerships: u64,
+    /// How many tickets have been issued. It gives each ticket its `serial`.
     tickets: u64,
     /// The first uncommitted records, as the broker last reported them.
     pending: Vec<PendingRecord>,
@@ -127,7 +132,7 @@ impl Partition {
 }
 
 impl Progress {
-    /// Notes that a partition is assigned.
+    /// Returns the state of an assigned partition, and creates it if the partition is new.
     pub(crate) fn own(&mut self, topic: impl Into<Arc<str>>, partition: i32) -> &mut Partition {
         let ownerships = &mut self.ownerships;
         self.partitions.entry((topic.into(), partition)).or_insert_with(|| {
@@ -146,32 +151,35 @@ impl Progress {
         self.pending = pending;
     }
 
-    /// Notes the offset and the epoch of a record that has arrived. If it is the first, and from another
-    /// epoch than the committed offset, the partition may have lost its end in between. This then
-    /// returns the committed position, which must be verified before the record is taken.
+    /// Notes the offset and the epoch of a record that has arrived. If it is the first record since the
+    /// assignment, and has another leader epoch than the committed offset, the partition may have been
+    /// truncated in between. This then returns the committed position, which must be verified before the
+    /// record is taken.
     pub(crate) fn fetched(&mut self, record: Position) -> Option<Position> {
-        let own = self.own(Arc::clone(&record.topic), record.partition);
-        let start = own.unverified_start.take();
+        let state = self.own(Arc::clone(&record.topic), record.partition);
+        let start = state.unverified_start.take();
         let start = start.filter(|start| start.epoch.is_some() && start.epoch != record.epoch);
         if start.is_none() {
-            own.note_epoch(&record);
+            state.note_epoch(&record);
         }
         start
     }
 
     /// The partitions in which the group has no offset, and has read nothing.
     pub(crate) fn without_offset(&self) -> Vec<TopicPartition> {
-        let lacking =
-            self.partitions.iter().filter(|(_, own)| own.lacks_offset && own.read_to.is_none());
+        let lacking = self
+            .partitions
+            .iter()
+            .filter(|(_, state)| state.lacks_offset && state.read_to.is_none());
         lacking.map(|(name, _)| name.clone()).collect()
     }
 
-    /// Gives such a partition its beginning to commit. Without an offset, nothing would show that its
-    /// first records have expired while the consumer was stopped.
+    /// Lets a partition from `without_offset` commit the offset at which it begins. Without an offset,
+    /// nothing would show that its first records have expired while the consumer was stopped.
     pub(crate) fn begin_at(&mut self, beginning: Position) {
-        let own = self.partitions.get_mut(&(beginning.topic, beginning.partition));
-        if let Some(own) = own.filter(|own| own.lacks_offset) {
-            own.read_to.get_or_insert(beginning.next);
+        let state = self.partitions.get_mut(&(beginning.topic, beginning.partition));
+        if let Some(state) = state.filter(|state| state.lacks_offset) {
+            state.read_to.get_or_insert(beginning.next);
         }
     }
 
@@ -180,23 +188,24 @@ impl Progress {
     pub(crate) fn identify(&mut self, topic: &str, id: &TopicId) -> bool {
         self.topic_ids.insert(topic.to_owned(), id.clone());
         let mut is_replaced = false;
-        for (_, own) in self.partitions.iter_mut().filter(|((name, _), _)| **name == *topic) {
+        for (_, state) in self.partitions.iter_mut().filter(|((name, _), _)| **name == *topic) {
             is_replaced |=
-                own.topic_id.replace(id.clone()).is_some_and(|earlier| id.replaces(&earlier));
+                state.topic_id.replace(id.clone()).is_some_and(|earlier| id.replaces(&earlier));
         }
         is_replaced
     }
 
     /// The attempts in the ticket's partition.
     pub(crate) fn attempts(&mut self, ticket: &Ticket) -> Result<&mut Attempts, NotOwned> {
-        let own = self.partition_of(ticket).ok_or(NotOwned::Revoked)?;
-        own.attempts.as_mut().ok_or(NotOwned::WithoutNote)
+        let state = self.partition_of(ticket).ok_or(NotOwned::Revoked)?;
+        state.attempts.as_mut().ok_or(NotOwned::WithoutNote)
     }
 
-    /// From now on, the partitions of this topic commit the offset 0.
+    /// From now on, the partitions of this topic commit the offset 0. This is for a topic that was created
+    /// again.
     pub(crate) fn rewind(&mut self, topic: &str) {
-        for (_, own) in self.partitions.iter_mut().filter(|((name, _), _)| **name == *topic) {
-            (own.is_rewound, own.committed) = (true, None);
+        for (_, state) in self.partitions.iter_mut().filter(|((name, _), _)| **name == *topic) {
+            (state.is_rewound, state.committed) = (true, None);
         }
     }
 
@@ -209,23 +218,23 @@ impl Progress {
         timestamp: Option<i64>,
     ) -> Ticket {
         let topic: Arc<str> = topic.into();
-        let own = self.own(Arc::clone(&topic), partition);
+        let state = self.own(Arc::clone(&topic), partition);
         let topic_partition = (topic, partition);
-        own.read_to = own.read_to.max(Some(offset + 1));
-        if let Some(attempts) = &mut own.attempts {
+        state.read_to = state.read_to.max(Some(offset + 1));
+        if let Some(attempts) = &mut state.attempts {
             attempts.enqueue(offset);
         }
-        let ticket = Ticket { offset, ownership: own.ownership, topic_partition, serial: 0 };
+        let ticket = Ticket { offset, ownership: state.ownership, topic_partition, serial: 0 };
         self.hold(ticket, offset, timestamp)
     }
 
-    /// Notes an unfinished record in the partition of another ticket. That ticket must be
-    /// unfinished and not later, so that the offset is not committed yet.
+    /// Notes an unfinished record in the partition of the ticket `beside`. That ticket must be unfinished
+    /// and not after `offset`, which ensures that `offset` has not been committed yet.
     pub(crate) fn hold(&mut self, beside: Ticket, offset: i64, timestamp: Option<i64>) -> Ticket {
         self.tickets += 1;
         let ticket = Ticket { offset, serial: self.tickets, ..beside };
-        if let Some(own) = self.partition_of(&ticket) {
-            own.unfinished.insert((offset, ticket.serial), timestamp);
+        if let Some(state) = self.partition_of(&ticket) {
+            state.unfinished.insert((offset, ticket.serial), timestamp);
         }
         ticket
     }
@@ -233,7 +242,7 @@ impl Progress {
     fn partition_of(&mut self, ticket: &Ticket) -> Option<&mut Partition> {
         self.partitions
             .get_mut(&ticket.topic_partition)
-            .filter(|own| own.ownership == ticket.ownership)
+            .filter(|state| state.ownership == ticket.ownership)
     }
 
     /// Whether the ticket's partition has not been revoked since.
@@ -243,9 +252,9 @@ impl Progress {
 
     /// Marks a record as finished, unless its partition was revoked meanwhile.
     pub(crate) fn finish(&mut self, ticket: &Ticket) {
-        if let Some(own) = self.partition_of(ticket) {
-            own.unfinished.remove(&(ticket.offset, ticket.serial));
-            if let Some(attempts) = &mut own.attempts {
+        if let Some(state) = self.partition_of(ticket) {
+            state.unfinished.remove(&(ticket.offset, ticket.serial));
+            if let Some(attempts) = &mut state.attempts {
                 attempts.dequeue(ticket.offset);
             }
         }
@@ -254,22 +263,22 @@ impl Progress {
     /// Notes that every record before this position has been [taken](Self::take). If the commit
     /// stayed before a transaction's marker, deleting that marker would look like a loss.
     pub(crate) fn reach(&mut self, position: Position) {
-        let own = self.partitions.get_mut(&(Arc::clone(&position.topic), position.partition));
-        if let Some(own) = own.filter(|own| own.read_to < Some(position.next)) {
-            own.read_to = Some(position.next);
-            own.note_epoch(&position);
+        let state = self.partitions.get_mut(&(Arc::clone(&position.topic), position.partition));
+        if let Some(state) = state.filter(|state| state.read_to < Some(position.next)) {
+            state.read_to = Some(position.next);
+            state.note_epoch(&position);
         }
     }
 
     /// Makes the next commit include the positions that have not changed.
     pub(crate) fn commit_again(&mut self) {
-        self.partitions.values_mut().for_each(|own| own.committed = None);
+        self.partitions.values_mut().for_each(|state| state.committed = None);
     }
 
     /// Forgets a revoked partition.
     pub(crate) fn forget(&mut self, topic: &str, partition: i32) {
         self.partitions.remove(&(topic.into(), partition));
-        self.pending.retain(|one| *one.topic != *topic || one.partition != partition);
+        self.pending.retain(|record| *record.topic != *topic || record.partition != partition);
     }
 
     /// The positions that have advanced since the last call, or have another note.
@@ -277,21 +286,25 @@ impl Progress {
         if self.is_commit_unconfirmed {
             self.commit_again();
         }
-        let moved = self.partitions.iter_mut().filter_map(|((topic, partition), own)| {
-            let next = own.finished()?;
-            let attempts = own.attempts.as_mut()?;
-            let note = if own.is_rewound { OffsetNote::default() } else { attempts.note(next) };
-            let topic_id = own.topic_id.as_ref().or_else(|| self.topic_ids.get(&**topic));
+        let moved = self.partitions.iter_mut().filter_map(|((topic, partition), state)| {
+            let next = state.finished()?;
+            let attempts = state.attempts.as_mut()?;
+            let note = if state.is_rewound { OffsetNote::default() } else { attempts.note(next) };
+            let topic_id = state.topic_id.as_ref().or_else(|| self.topic_ids.get(&**topic));
             let note = OffsetNote { topic: topic_id.cloned(), ..note };
-            if own.committed.as_ref().is_some_and(|(at, old)| *at == next && *old == note) {
+            if state
+                .committed
+                .as_ref()
+                .is_some_and(|(offset, old_note)| *offset == next && *old_note == note)
+            {
                 return None;
             }
-            own.committed = Some((next, note.clone()));
+            state.committed = Some((next, note.clone()));
             Some(Position {
                 topic: Arc::clone(topic),
                 partition: *partition,
                 next,
-                epoch: own.epoch_at(next),
+                epoch: state.epoch_at(next),
                 note,
             })
         });
@@ -301,12 +314,14 @@ impl Progress {
     /// The timestamp of the oldest unfinished record, in milliseconds since 1970. Records that were
     /// never fetched count too, which reveals a stalled client.
     pub(crate) fn oldest(&self) -> Option<i64> {
-        let firsts = self.partitions.values().filter_map(|own| *own.unfinished.values().next()?);
-        let is_open = |one: &&PendingRecord| {
-            let own = self.partitions.get(&(Arc::clone(&one.topic), one.partition));
-            own.is_some_and(|own| own.finished() <= Some(one.offset))
+        let firsts =
+            self.partitions.values().filter_map(|state| *state.unfinished.values().next()?);
+        let is_unfinished = |record: &&PendingRecord| {
+            let state = self.partitions.get(&(Arc::clone(&record.topic), record.partition));
+            state.is_some_and(|state| state.finished() <= Some(record.offset))
         };
-        let pending = self.pending.iter().filter(is_open).filter_map(|one| one.timestamp);
+        let pending =
+            self.pending.iter().filter(is_unfinished).filter_map(|record| record.timestamp);
         firsts.chain(pending).min()
     }
 }

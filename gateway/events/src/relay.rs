@@ -1,8 +1,9 @@
 //! A relay: delivers the rows of one outbox table to routes of the gateway, or to a topic.
 //!
-//! It claims due rows, sends them, and stores their outcomes. Rows of one aggregate are sent in
-//! order, others concurrently. Each claim has its own deadline. At shutdown nothing more is
-//! claimed, and claimed rows finish by their deadline.
+//! It *claims* rows that are due (marks them as its own), sends them, and *settles* them (stores their
+//! outcomes). Rows of one *aggregate*, the entity that an event is about, are sent in order. Other rows are
+//! sent concurrently. Each claim has its own deadline. At shutdown nothing more is claimed, and claimed
+//! rows finish by their deadline.
 
 mod chain;
 mod claim;
@@ -78,9 +79,11 @@ struct RelayLoop {
     /// Rows that were claimed and are not settled yet.
     in_flight: usize,
     in_flight_bytes: usize,
+    /// Outcomes that are not stored in the table yet.
     unsettled: Vec<RowResult>,
     next_claim: Instant,
     next_settle: Instant,
+    /// The deadline of the latest claim that got rows. It limits the wait at shutdown.
     last_deadline: Instant,
     /// The fatal error that stops the relay.
     stopped: Option<String>,
@@ -132,15 +135,15 @@ impl RelayLoop {
         }
     }
 
-    /// A small claim costs as much as a large one, so a quarter of `in_flight` and of `memory` must
-    /// be free.
+    /// Whether there is room for another claim. A small claim costs as much as a large one, so a quarter of
+    /// `in_flight` and of `memory` must be free.
     fn has_room(&self) -> bool {
         let free = self.relay.in_flight - self.in_flight;
         free >= self.relay.in_flight.div_ceil(4)
             && self.free_bytes() >= self.relay.memory.div_ceil(4)
     }
 
-    /// The last row of a claim may exceed `memory`, so that a row of any size has its turn.
+    /// The last row of a claim may exceed `memory`, so that even a row larger than `memory` can be sent.
     fn free_bytes(&self) -> usize {
         self.relay.memory.saturating_sub(self.in_flight_bytes)
     }
@@ -151,7 +154,8 @@ impl RelayLoop {
         match self.claims.claim(wanted, self.free_bytes()).await {
             Ok(Claimed { rows, has_more }) => {
                 self.job.has_begun();
-                // Outcomes that are still unsettled have failed to be stored.
+                // Outcomes are left only if storing them has failed. The database then still counts as
+                // failing.
                 if self.unsettled.is_empty() {
                     self.database.reached();
                 }
@@ -181,8 +185,8 @@ impl RelayLoop {
         if self.warnings.is_due() {
             tracing::warn!(relay = self.relay.name, "the database failed: {error:#}");
         }
-        let again = Instant::now() + DATABASE_RETRY_DELAY;
-        (self.next_claim, self.next_settle) = (again, again);
+        let retry_at = Instant::now() + DATABASE_RETRY_DELAY;
+        (self.next_claim, self.next_settle) = (retry_at, retry_at);
     }
 
     fn take(&mut self, report: ChainReport) {
@@ -217,13 +221,13 @@ impl RelayLoop {
     fn report_outcomes(&mut self, parked: usize) {
         let mut failed = 0_usize;
         let mut first_failed = None::<&RowResult>;
-        for one in &self.unsettled {
-            match one.outcome {
+        for result in &self.unsettled {
+            match result.outcome {
                 RowOutcome::Done => self.job.count(Outcome::done, 1),
                 RowOutcome::Later(_) => self.job.count(Outcome::later, 1),
                 RowOutcome::Failed(_) | RowOutcome::Dead => {
                     failed += 1;
-                    first_failed = first_failed.or(Some(one));
+                    first_failed = first_failed.or(Some(result));
                 }
             }
         }

@@ -1,7 +1,7 @@
 //! Checks that events are deduplicated for as long as a topic can deliver them again.
 //!
-//! A group that starts from the beginning reads everything that the topic still has. An event whose
-//! key has expired by then is taken for a new one.
+//! A group that starts from the beginning reads everything that the topic still has. An event whose key has
+//! expired by then is mistaken for a new one.
 
 use std::time::Duration;
 

@@ -14,7 +14,7 @@ use crate::settings::{Destination, Paths};
 use crate::template::Template;
 use crate::verdict::Verdict;
 
-/// The client of one job.
+/// The client with which one relay or consumer sends its events.
 pub(crate) struct Sender {
     target: Target,
     outgoing: Outgoing,
@@ -26,7 +26,8 @@ enum Target {
 }
 
 impl Sender {
-    /// `learning` is for [`GatewayClient::new`].
+    /// `learning` is how long after startup an event that may have run waits for other responses to show
+    /// its route's retention: see [`GatewayClient::new`].
     pub(crate) fn new(
         destination: &Destination,
         outgoing: &Outgoing,
@@ -102,9 +103,9 @@ impl Sender {
             }
         }
         // An id among the event's own headers is that of an earlier event.
-        let mut more = self.outgoing.headers(event)?;
-        more.retain(|(name, _)| !headers.iter().any(|(own, _)| own == name));
-        headers.append(&mut more);
+        let mut other_headers = self.outgoing.headers(event)?;
+        other_headers.retain(|(name, _)| !headers.iter().any(|(existing, _)| existing == name));
+        headers.append(&mut other_headers);
         let payload = event.payload.map(|payload| &payload[..]);
         Ok(match writer.write((&topic.topic(event)?, None), event.key, payload, &headers).await {
             Ok(()) => Verdict::Done,

@@ -22,7 +22,7 @@ pub(crate) fn fill(template: &str, values: &[(&str, String)]) -> String {
     let mut sql = parts.next().unwrap_or_default().to_owned();
     for part in parts {
         let (name, rest) = part.split_once('}').expect("a placeholder of the code has an end");
-        let value = values.iter().find(|(own, _)| *own == name);
+        let value = values.iter().find(|(known, _)| *known == name);
         let (_, value) = value.expect("a placeholder of the code has a value");
         sql += value;
         sql += rest;

@@ -57,7 +57,7 @@ impl EventField {
             Self::Topic => event.topic?.as_bytes(),
             Self::Header(name) => last_header(event.headers, name)?,
             Self::Column(name) => {
-                let (_, value) = event.columns.iter().find(|(own, _)| own == name)?;
+                let (_, value) = event.columns.iter().find(|(column, _)| column == name)?;
                 value.as_deref()?.as_bytes()
             }
             Self::Payload(path) => {
@@ -155,7 +155,7 @@ impl Template {
         Ok(rendered)
     }
 
-    /// The values as they are, for a header.
+    /// Fills the placeholders without escaping, as for a header.
     pub(crate) fn bytes(&self, event: &Event<'_>) -> Result<Vec<u8>, String> {
         self.render(event, |value, rendered| rendered.extend_from_slice(value))
     }

@@ -1,14 +1,15 @@
-//! What became of one attempt, and how that is read from the gateway's response.
+//! Classifies the result of one attempt to deliver an event. For an event that was sent to the gateway, the
+//! *verdict* is read from the response.
 //!
-//! It reads `Idempotency-Status` and `Idempotency-Retry`, which a guarded route sends. The event
-//! keeps its key in every case.
+//! A *guarded* route, one that deduplicates by key, sends the headers `Idempotency-Status` and
+//! `Idempotency-Retry`. Whatever the verdict, a retry uses the same key.
 
 use std::time::Duration;
 
 use http::{HeaderMap, StatusCode, header};
 use httpdate::parse_http_date;
 
-/// A longer `Retry-After` is not followed. It is usually a timestamp, or in milliseconds.
+/// A longer `Retry-After` is reduced to this. Such a value is usually a timestamp, or in milliseconds.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(86_400);
 
 /// What became of an attempt. [`Blame`](crate::blame::Blame) decides what the job does about it.
@@ -36,7 +37,8 @@ pub(crate) enum Verdict {
     Misconfigured(String),
     /// The job's client has given up. Only a new one can deliver events.
     Fatal(String),
-    /// It has reached the API without a guard, or got a success that the gateway has not confirmed. If it has run, it would run again.
+    /// The event has reached the API without a guard, or got a success that the gateway has not confirmed.
+    /// If it has run, it would run again.
     Unguarded(String),
 }
 
@@ -70,7 +72,8 @@ impl Problem {
 pub(crate) struct RouteFacts {
     /// Whether all its events have the same method and path.
     pub(crate) is_fixed: bool,
-    /// Whether a web page with a success is known not to come from its API.
+    /// Whether its API is known not to return HTML with a 2xx status. Such a response then comes from a
+    /// proxy.
     pub(crate) has_no_pages: bool,
 }
 
@@ -93,7 +96,7 @@ pub(crate) fn outcome(headers: &HeaderMap) -> Option<&str> {
     outcome.filter(|outcome| !["passed", "pass-failed", "no-route"].contains(outcome))
 }
 
-/// Whether a response is a web page with a success, as a proxy may show during maintenance.
+/// Whether a response is HTML with a 2xx status, as a proxy may show during maintenance.
 pub(crate) fn is_page(status: StatusCode, headers: &HeaderMap) -> bool {
     let kind = headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
     status.is_success() && kind.is_some_and(|kind| kind.starts_with("text/html"))
@@ -141,7 +144,7 @@ pub(crate) fn verdict(
     let is_from_proxy = status.is_server_error()
         || matches!(status.as_u16(), 408 | 429)
         || is_page(status, headers) && route.has_no_pages;
-    let is_not_now = status == StatusCode::TOO_MANY_REQUESTS || after.is_some();
+    let asks_to_wait = status == StatusCode::TOO_MANY_REQUESTS || after.is_some();
     match outcome {
         None if retry == Some("same-key") => Verdict::Busy(after, describe()),
         None if retry.is_some() && !route.is_fixed => Verdict::Suspect(describe()),
@@ -158,6 +161,7 @@ pub(crate) fn verdict(
             Verdict::Misconfigured(not_guarded())
         }
         None => Verdict::Refused(not_guarded()),
+        // The request has run before, but the gateway has kept only the status of the response.
         Some("tombstone") => match problem.kept_status.filter(|kept| !kept.is_success()) {
             Some(kept) => {
                 Verdict::Reject(format!("{}: the API had returned {}", describe(), kept.as_str()))
@@ -165,7 +169,7 @@ pub(crate) fn verdict(
             None => Verdict::Done,
         },
         Some("in-progress" | "still-running") => Verdict::Running(after),
-        Some("released") if is_not_now || retry.is_some() => Verdict::Busy(after, describe()),
+        Some("released") if asks_to_wait || retry.is_some() => Verdict::Busy(after, describe()),
         Some("released" | "unknown" | "unconfirmed") => Verdict::Failed(after, describe()),
         Some(_) if status.is_success() => Verdict::Done,
         // A plugin may fail for one event only.

@@ -1,7 +1,8 @@
 //! Gets tokens for SASL OAUTHBEARER with the client credentials grant (RFC 6749, section 4.4).
 //!
-//! `librdkafka` asks for a token when four fifths of the last one's life have passed, and ten
-//! seconds after a failure. It asks on the thread that polls, so the wait for the endpoint is short.
+//! `librdkafka` asks for a token when four fifths of the previous token's lifetime have passed, and ten
+//! seconds after a failure. It asks on the thread that polls, so this module waits only briefly for the
+//! token endpoint.
 
 use std::sync::{Arc, mpsc};
 use std::thread;
@@ -24,10 +25,10 @@ use crate::settings::{Login, TokenEndpoint};
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the polling thread waits if it has a token that is still valid.
 const REFRESH_WAIT: Duration = Duration::from_millis(500);
-/// How long it waits if it has none. A later answer serves the next call.
+/// How long it waits if it has no valid token. A token that arrives later is used by the next call.
 const FIRST_WAIT: Duration = Duration::from_secs(5);
 const RESPONSE_BYTES_MAX: usize = 256 << 10;
-/// For a token that does not say when it expires.
+/// The lifetime of a token that does not say when it expires.
 const LIFE_DEFAULT: Duration = Duration::from_secs(300);
 const LIFE_MAX: Duration = Duration::from_secs(86_400);
 
@@ -47,7 +48,8 @@ impl Tokens {
         let Some(endpoint) = login.token_endpoint.clone() else { return Ok(None) };
         let is_https = endpoint.url.scheme() == Some(&Scheme::HTTPS);
         let client = client(is_https, endpoint.ca_file.as_deref());
-        // Not form-encoded first, as in Kafka's own clients: many endpoints do not decode them.
+        // Like Kafka's own clients, this does not form-encode the id and the secret first, because many
+        // endpoints do not decode them.
         let basic = STANDARD.encode(format!("{}:{}", login.username, login.password.expose()));
         let mut authorization = HeaderValue::try_from(format!("Basic {basic}"))?;
         authorization.set_sensitive(true);
@@ -62,12 +64,12 @@ impl Tokens {
 
     /// A new token, or else the last one while it is valid. Blocks.
     pub(super) fn current(self: &Arc<Self>) -> Result<OAuthToken, String> {
-        let (done, is_done) = mpsc::channel();
+        let (sender, receiver) = mpsc::channel();
         let wait = if self.valid().is_some() { REFRESH_WAIT } else { FIRST_WAIT };
         let tokens = Arc::clone(self);
         // The caller may be inside a runtime, where it cannot block on a future.
-        thread::spawn(move || drop(done.send(tokens.refresh())));
-        let refreshed = is_done.recv_timeout(wait);
+        thread::spawn(move || drop(sender.send(tokens.refresh())));
+        let refreshed = receiver.recv_timeout(wait);
         self.valid().ok_or_else(|| match refreshed {
             Ok(Ok(())) => "the token endpoint gave a token that has expired".to_owned(),
             Ok(Err(error)) => format!("the token endpoint failed: {error:#}"),
@@ -77,7 +79,8 @@ impl Tokens {
 
     fn valid(&self) -> Option<OAuthToken> {
         let latest = self.latest.lock().clone();
-        // Each call comes sooner than the one before, so the last second is not used.
+        // The client asks again after four fifths of the remaining lifetime, so its calls come ever faster
+        // as a token nears its end. The last second is therefore not used.
         let soon = SystemTime::now() + Duration::from_secs(1);
         let (token, expires) = latest.filter(|(_, expires)| *expires > soon)?;
         let lifetime_ms = expires.duration_since(UNIX_EPOCH).ok()?.as_millis().try_into().ok()?;
@@ -110,12 +113,12 @@ impl Tokens {
             // The connection would not outlive this runtime.
             .header(header::CONNECTION, "close")
             .body(Full::from(form))?;
-        let asked = SystemTime::now();
+        let requested_at = SystemTime::now();
         let (head, body) = self.client.request(request).await?.into_parts();
         let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
         let body = body.map_err(|error| anyhow::anyhow!(error))?.to_bytes();
         if !head.status.is_success() {
-            // Only the code: a description could repeat the secret.
+            // Report only the error code, because a description could repeat the secret.
             let is_code = |code: &str| {
                 code.len() < 40
                     && code.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_')
@@ -123,23 +126,23 @@ impl Tokens {
             let code = json_field(&body, "error").filter(|code| is_code(code)).unwrap_or_default();
             anyhow::bail!("it responded with {} {code}", head.status.as_u16());
         }
-        token_of(&body, asked).context("its response has no `access_token`")
+        token_of(&body, requested_at).context("its response has no `access_token`")
     }
 }
 
 /// The token of a response. It expires by `expires_in` or by its claim `exp`, whichever is sooner.
-fn token_of(body: &[u8], asked: SystemTime) -> Option<(String, SystemTime)> {
+fn token_of(body: &[u8], requested_at: SystemTime) -> Option<(String, SystemTime)> {
     let token = json_field(body, "access_token")?.into_owned();
     let after = |start: SystemTime, json: &[u8], field| {
         start.checked_add(Duration::try_from_secs_f64(json_field(json, field)?.parse().ok()?).ok()?)
     };
     let claims = token.split('.').nth(1).and_then(|claims| URL_SAFE_NO_PAD.decode(claims).ok());
-    let ends = [
-        after(asked, body, "expires_in"),
+    let expiries = [
+        after(requested_at, body, "expires_in"),
         claims.and_then(|claims| after(UNIX_EPOCH, &claims, "exp")),
     ];
-    let expires = ends.into_iter().flatten().min().unwrap_or(asked + LIFE_DEFAULT);
-    Some((token, expires.min(asked + LIFE_MAX)))
+    let expires = expiries.into_iter().flatten().min().unwrap_or(requested_at + LIFE_DEFAULT);
+    Some((token, expires.min(requested_at + LIFE_MAX)))
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! The Kafka consumer of a group.
+//! The Kafka client with which a consumer reads records and commits offsets, as a member of its consumer
+//! group.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +19,7 @@ use super::types::{ReadError, Record};
 use crate::progress::{Position, Progress};
 use crate::settings::{Consumer, Subscription};
 
-/// The client handles a seek without asking the broker, so this is never reached.
+/// The client handles a seek without asking the broker, so this timeout is never reached.
 const SEEK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Reads topics as a member of a group.
@@ -54,14 +55,16 @@ impl Reader {
             let partition = message.partition();
             let next = message.offset();
             let epoch = epoch::of_message(&message);
-            let place = Position {
+            let position = Position {
                 topic: Arc::clone(&topic),
                 partition,
                 next,
                 epoch,
                 note: Default::default(),
             };
-            let start = member.progress.lock().fetched(place);
+            // `Some` means that the partition may have lost records since the group's last commit. The
+            // message is then dropped, and reading starts again at the committed position.
+            let start = member.progress.lock().fetched(position);
             match start {
                 Some(start) => self.verify(start)?,
                 None => return Ok(record(topic, &message)),
@@ -73,13 +76,16 @@ impl Reader {
     /// ask the broker whether the position still exists. If not, [`Reader::next`] reports a loss.
     fn verify(&self, start: Position) -> Result<(), ReadError> {
         let sought = self.consumer.seek_partitions(list(&[start]), SEEK_TIMEOUT);
-        let sought = sought.and_then(|all| all.elements().iter().try_for_each(|one| one.error()));
+        let sought = sought.and_then(|partitions| {
+            partitions.elements().iter().try_for_each(|partition| partition.error())
+        });
         sought.map_err(|error| {
             ReadError::Fatal(format!("the group's offset cannot be verified: {error}"))
         })
     }
 
-    /// A topic that matched a pattern is not in the list, so its name is allocated.
+    /// The shared copy of a topic's name. A topic that matched a pattern has none, so its name is
+    /// allocated.
     fn name(&self, topic: &str) -> Arc<str> {
         let known = self.topics.iter().find(|known| ***known == *topic);
         known.map_or_else(|| topic.into(), Arc::clone)
@@ -103,7 +109,7 @@ impl Reader {
         }
     }
 
-    /// Pauses or resumes the partitions that it has now. [`Reader::next`] must still be called, to
+    /// Pauses or resumes the partitions that are assigned now. [`Reader::next`] must still be called, to
     /// keep the group membership.
     pub(crate) fn set_paused(&self, is_paused: bool) {
         let done = self.consumer.assignment().and_then(|partitions| match is_paused {

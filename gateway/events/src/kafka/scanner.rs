@@ -1,6 +1,7 @@
-//! Reads partitions from outside their group. All calls block.
+//! Reads Kafka partitions without joining their consumer group: to measure lag, to sample or reread
+//! records, and to read dead letters. All calls block.
 //!
-//! It has its own client, because a consumer whose fetching has stalled does not see its lag.
+//! The scanner has its own client, because a consumer whose fetching has stalled does not see its lag.
 //! `librdkafka`, and its statistics, learn the end of a partition from fetch responses only.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,7 +25,8 @@ use crate::settings::Consumer;
 
 /// How long the broker may be silent.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// Enough for the client to get a token that it has been waiting for.
+/// How long `serve` polls. That is enough for the client to get an OAuth token that it has been waiting
+/// for.
 const EVENTS_WAIT: Duration = Duration::from_millis(10);
 
 /// Reads records without joining a group, and commits nothing.
@@ -33,7 +35,7 @@ pub(crate) struct Scanner {
 }
 
 impl Scanner {
-    /// It prefetches about `bytes`.
+    /// Creates a scanner that prefetches about `bytes` of records.
     pub(crate) fn new(settings: &Consumer, bytes: usize) -> anyhow::Result<Self> {
         let config = config::observer(&settings.kafka, Some(&settings.group), bytes);
         let context = Context::new(&settings.kafka)?;
@@ -56,12 +58,13 @@ impl Scanner {
             .map_err(|error| anyhow::anyhow!(self.consumer.context().explain(error)))
     }
 
-    /// Ask after another request has succeeded. The client then has it, unless the broker sends none.
+    /// Call this after another request has succeeded. The client then knows the id, unless the broker sends
+    /// none.
     pub(crate) fn cluster_id(&self) -> String {
         self.consumer.client().fetch_cluster_id(REQUEST_TIMEOUT).unwrap_or_default()
     }
 
-    /// The offset of the oldest record of each partition, or of its first one if it is empty.
+    /// The offset of the oldest record of each partition, or of its next record if the partition is empty.
     pub(crate) fn beginnings(
         &self,
         partitions: &[(Arc<str>, i32)],
@@ -75,7 +78,7 @@ impl Scanner {
         Ok(found.into_iter().map(|position| Position { epoch: None, ..position }).collect())
     }
 
-    /// Lets the client get its token, and report its errors.
+    /// Polls the client, so that it can get its OAuth token and report its errors.
     fn serve(&self) {
         while self.consumer.poll(EVENTS_WAIT).is_some() {}
     }
@@ -124,26 +127,26 @@ impl Scanner {
         positions: &TopicPartitionList,
         mut visit: impl FnMut(Record) -> ControlFlow<()>,
     ) -> Result<(), ReadError> {
-        let mut open: BTreeSet<i32> =
-            positions.elements().iter().map(|one| one.partition()).collect();
+        let mut unfinished: BTreeSet<i32> =
+            positions.elements().iter().map(|element| element.partition()).collect();
         self.consumer.assign(positions).map_err(|error| self.error(&error))?;
         let name = Arc::<str>::from(topic);
-        let mut heard = Instant::now();
-        let ended = loop {
-            let left = REQUEST_TIMEOUT.saturating_sub(heard.elapsed());
-            if open.is_empty() {
+        let mut last_record_at = Instant::now();
+        let result = loop {
+            let time_left = REQUEST_TIMEOUT.saturating_sub(last_record_at.elapsed());
+            if unfinished.is_empty() {
                 break Ok(());
-            } else if left.is_zero() {
+            } else if time_left.is_zero() {
                 break Err(ReadError::Transient(
                     self.consumer.context().explain("Kafka did not respond in time"),
                 ));
             }
-            let partition = match self.consumer.poll(left) {
+            let partition = match self.consumer.poll(time_left) {
                 Some(Ok(message))
-                    if message.topic() == topic && open.contains(&message.partition()) =>
+                    if message.topic() == topic && unfinished.contains(&message.partition()) =>
                 {
                     let flow = visit(record(Arc::clone(&name), &message));
-                    heard = Instant::now();
+                    last_record_at = Instant::now();
                     if flow.is_continue() {
                         continue;
                     }
@@ -156,7 +159,7 @@ impl Scanner {
                 },
                 Some(Ok(_)) | None => continue,
             };
-            if open.remove(&partition) {
+            if unfinished.remove(&partition) {
                 // Otherwise its records would fill the prefetch queue.
                 let mut done = TopicPartitionList::new();
                 done.add_partition(topic, partition);
@@ -164,7 +167,7 @@ impl Scanner {
             }
         };
         self.consumer.unassign().map_err(|error| self.error(&error))?;
-        ended
+        result
     }
 
     fn error(&self, error: &KafkaError) -> ReadError {

@@ -1,4 +1,5 @@
-//! What the Kafka clients take and return.
+//! The parameters, results and errors of the Kafka clients (`Reader`, `Writer` and `Scanner`). They do not
+//! depend on `librdkafka`, so they also compile without the feature `kafka`.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -12,7 +13,7 @@ use crate::event::Header;
 /// The default `client.id`, which brokers use in quotas and logs.
 pub(crate) const CLIENT_ID: &str = "oncegate-events";
 
-/// What a record takes in queues and allocations, beside its content.
+/// The memory that a record takes in queues and allocations, in addition to its content.
 const RECORD_OVERHEAD_BYTES: usize = 512;
 const HEADER_OVERHEAD_BYTES: usize = 80;
 
@@ -32,7 +33,7 @@ pub(crate) struct Record {
 impl Record {
     /// The last header with this name, as text.
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
-        let (_, value) = self.headers.iter().rfind(|(own, _)| own == name)?;
+        let (_, value) = self.headers.iter().rfind(|(header_name, _)| header_name == name)?;
         std::str::from_utf8(value.as_deref()?).ok()
     }
 
@@ -47,11 +48,14 @@ impl Record {
 
     /// The bytes that it takes in memory.
     pub(crate) fn size(&self) -> usize {
-        let of = |part: Option<&[u8]>| part.map_or(0, <[u8]>::len);
-        let header =
-            |(name, value): &Header| HEADER_OVERHEAD_BYTES + name.len() + of(value.as_deref());
-        let headers: usize = self.headers.iter().map(header).sum();
-        RECORD_OVERHEAD_BYTES + of(self.key.as_deref()) + of(self.payload.as_deref()) + headers
+        let length = |part: Option<&[u8]>| part.map_or(0, <[u8]>::len);
+        let header_size =
+            |(name, value): &Header| HEADER_OVERHEAD_BYTES + name.len() + length(value.as_deref());
+        let headers: usize = self.headers.iter().map(header_size).sum();
+        RECORD_OVERHEAD_BYTES
+            + length(self.key.as_deref())
+            + length(self.payload.as_deref())
+            + headers
     }
 }
 
@@ -69,7 +73,8 @@ pub(crate) enum Topic {
     },
 }
 
-/// What the user may do with a topic or a group. A broker that does not say allows everything.
+/// What the user may do with a topic or a group. If the broker does not report rights, everything counts as
+/// allowed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Rights {
     pub(crate) may_read: bool,
@@ -103,11 +108,12 @@ impl ResourceConfig {
         self.0.get(name)?.parse().ok()
     }
 
-    /// Whether `cleanup.policy` has `delete`, or `compact`.
+    /// Whether `cleanup.policy` contains `policy`, which is `delete` or `compact`.
     pub(crate) fn cleans_up_by(&self, policy: &str) -> bool {
         self.0.get("cleanup.policy").is_some_and(|policies| policies.contains(policy))
     }
 
+    /// `None` if the user may not read the settings.
     pub(crate) fn retention(&self) -> Option<TopicRetention> {
         let time = |name| self.get(name).map(Duration::from_millis);
         (!self.0.is_empty()).then(|| match (self.cleans_up_by("delete"), time("retention.ms")) {

@@ -1,4 +1,5 @@
-//! The Kafka producer.
+//! The Kafka producer. It writes a relay's events and a consumer's dead letters, and classifies the
+//! broker's errors by whether a retry can succeed.
 
 use anyhow::Context as _;
 use parking_lot::Mutex;
@@ -16,8 +17,9 @@ use crate::settings::{Compression, Kafka};
 /// Writes records. All in-sync replicas acknowledge each one.
 pub(crate) struct Writer {
     producer: Producer,
-    /// Sends each record in a batch of its own. The broker refuses whole batches, so only this
-    /// shows whether a record is too large or invalid, and not its neighbour. Created when needed.
+    /// A second producer, which sends each record in a batch of its own. The broker refuses whole batches,
+    /// so only this shows whether a record itself is too large or invalid, or another one in its batch. Its
+    /// client is created on first use.
     alone: Producer,
     context: Context,
 }
@@ -57,8 +59,8 @@ impl Writer {
         Ok(Self { producer, alone: Producer::new(config), context })
     }
 
-    /// The same, but a record that is too large is tried again with compression. It may have fitted
-    /// its first topic only that way.
+    /// Like `new`, for copies of existing records, such as dead letters. A record that is too large is
+    /// tried again with compression, because it may have fitted its original topic only that way.
     pub(crate) fn for_copies(kafka: &Kafka) -> anyhow::Result<Self> {
         let mut writer = Self::new(kafka)?;
         if kafka.compression == Compression::None {
@@ -76,11 +78,11 @@ impl Writer {
         headers: &[event::Header],
     ) -> Result<(), WriteError> {
         let record = || {
-            let mut own = OwnedHeaders::new_with_capacity(headers.len());
+            let mut kafka_headers = OwnedHeaders::new_with_capacity(headers.len());
             for (name, value) in headers {
-                own = own.insert(Header { key: name, value: value.as_ref() });
+                kafka_headers = kafka_headers.insert(Header { key: name, value: value.as_ref() });
             }
-            let mut record = FutureRecord::<[u8], [u8]>::to(topic).headers(own);
+            let mut record = FutureRecord::<[u8], [u8]>::to(topic).headers(kafka_headers);
             (record.partition, record.key, record.payload) = (partition, key, payload);
             record
         };

@@ -1,4 +1,6 @@
-//! Sends the claimed rows of one aggregate in order.
+//! Sends a *chain*: the claimed outbox rows of one aggregate (such as one order), one after another.
+//!
+//! Each chain runs in its own task, and reports the outcome of each row to its relay.
 
 use std::collections::{HashMap, VecDeque};
 use std::pin::pin;
@@ -16,15 +18,15 @@ use crate::sender::Sender;
 use crate::settings::Relay;
 use crate::verdict::Verdict;
 
-/// How long a chain keeps the rows that wait. Then it gives them back, because they take the places
-/// in `in_flight` and `memory` that other aggregates need.
+/// How long a chain keeps its unsent rows. After that it gives them back to the table, because they use up
+/// the `in_flight` and `memory` that other aggregates need.
 const TURN: Duration = Duration::from_secs(2);
 
 /// What a chain reports to its relay.
 pub(super) enum ChainReport {
     /// The outcome of one row.
     RowResult(RowResult),
-    /// No event can be delivered.
+    /// No event can be delivered, so the relay must stop.
     Stop(String),
 }
 
@@ -41,12 +43,13 @@ impl ChainContext {
         Ok(Arc::new(Self { sender, blame: Blame::default(), contact }))
     }
 
-    /// Makes one attempt. All attempts are identical.
+    /// Makes one attempt. All attempts for a row send the same content.
     async fn send(&self, row: &mut Row, deadline: Instant) -> Decision {
         let event = row.event();
         let mut history = row.history;
         let timing = Timing { now: row.claimed.unwrap_or_else(SystemTime::now), deadline };
         let attempt = self.blame.begin(self.sender.route(&event), event.id, row.attempts);
+        // This pattern always matches, because the history of a row is in memory and cannot fail.
         let Ok(verdict) = match &row.defect {
             Some(defect) => Ok(Verdict::Reject(defect.clone())),
             None => self.sender.send(&event, timing, &mut history).await,

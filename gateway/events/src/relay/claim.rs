@@ -1,7 +1,10 @@
-//! The SQL that claims rows. Its cost depends on the size of the claim, not on the backlog.
+//! The SQL with which a relay claims rows of the outbox table. Its cost depends on the size of the claim,
+//! not on the backlog.
 //!
-//! It reads the front of the queue. If that holds too few rows that may be sent, it steps through
-//! the aggregates behind it, one index lookup each, and the next claim goes on where it stopped.
+//! Rows of one *aggregate* (such as one order) must be sent in order, so a row that waits blocks the later
+//! rows of its aggregate. A claim first reads the *front* of the queue: the oldest rows that are due. If
+//! too few of those may be sent, it *sweeps*: it steps through the aggregates behind the front, with one
+//! index lookup each. The next claim continues the sweep where this one stopped.
 //!
 //! It avoids three mistakes of the usual outbox query:
 //!
@@ -10,11 +13,13 @@
 //! - `SKIP LOCKED` breaks the order within an aggregate. So claims are serialised, and check which
 //!   rows they skipped.
 //!
-//! `$1` is the number of rows, `$2` the claim, `$3` the free memory in bytes, `$4` the aggregate to
-//! go on behind, and `$5` and `$6` the ids and aggregates to leave out.
+//! `$1` is the number of rows, `$2` the claim's id, `$3` the free memory in bytes, `$4` the *mark* (the
+//! aggregate after which the sweep continues), and `$5` and `$6` the ids and aggregates to leave out.
+//! `statements.rs` fills the `{placeholders}`.
 
-/// Serialises claims with advisory locks, held for one short transaction. `$1` is the table as
-/// configured, on which relays of 0.2.0 lock. The second lock does not depend on its spelling.
+/// Serialises claims with advisory locks, held for one short transaction. The first lock is on `$1`, the
+/// table's name as configured, because relays of release 0.2.0 lock on that. The second is on the table's
+/// OID, so it does not depend on how the name is spelled.
 ///
 /// It also disables bitmap scans. A claim should read the index of due rows in order, and stop when
 /// it has enough. Before the first `ANALYZE`, the planner would sort the whole backlog instead.
@@ -23,7 +28,8 @@ SELECT pg_advisory_xact_lock(hashtextextended('oncegate-events:' || $1, 0)),
   pg_advisory_xact_lock(hashtextextended('oncegate-events#' || {table_text}::regclass::oid, 0)),
   set_config('enable_bitmapscan', 'off', true)";
 
-/// How a claim finds the row `o` of a candidate `c` again: by its place, which changes with the row.
+/// How a claim finds the row `o` of a candidate `c` again: by its physical location (`tableoid` and
+/// `ctid`), which changes when the row is updated.
 pub(super) const BY_PLACE: [(&str, &str); 3] = [
     ("tableoid", "tableoid"),
     ("ctid", "ctid"),
@@ -82,8 +88,9 @@ WITH RECURSIVE busy AS MATERIALIZED (
   FROM (SELECT count(*) < $1 AS is_exhausted, (SELECT mark FROM due ORDER BY found DESC LIMIT 1) AS mark FROM due) d
 )";
 
-/// The parts of [`CHOOSE`] that look behind the front, and their placeholders' values without them.
-/// Planning them costs about 3 ms a claim, so they are left out while the front has enough.
+/// The parts of [`CHOOSE`] that look behind the front. Each entry has a placeholder, its SQL with the
+/// sweep, and its SQL without. Planning the sweep costs about 3 ms a claim, so it is left out while the
+/// front has enough rows.
 pub(super) const SWEEP: [(&str, &str, &str); 3] = [
     ("behind", BEHIND, ""),
     (

@@ -1,5 +1,8 @@
-//! Claims rows and stores their outcomes. A row that the table refuses to change holds up only its
-//! own aggregate.
+//! Claims rows of the outbox table for a relay, and stores their outcomes.
+//!
+//! A *claim* marks a batch of rows with a unique id, so that no other relay sends them. If the table
+//! refuses to change a row, for example because of a constraint, only the rows of the same aggregate are
+//! held up.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,9 +20,10 @@ use crate::settings::Relay;
 
 /// How many refused rows are left out of claims. With more, the table itself is at fault.
 const EXCLUDED_MAX: usize = 1_000;
-/// When refused rows are tried again.
+/// How long refused rows are left out before they are tried again.
 const EXCLUDED_FOR: Duration = Duration::from_secs(60);
-/// The pause of a row that should be parked, where the table refuses that.
+/// The retry delay of a row that should be parked (set aside for an operator), if the table refuses that
+/// status.
 const UNPARKED_PAUSE: Duration = Duration::from_secs(300);
 /// How many lost claims are remembered. Housekeeping returns the rows of older ones.
 const LOST_MAX: usize = 100;
@@ -37,9 +41,10 @@ pub(super) struct Claims {
     outbox: Outbox,
     /// Whether the table was found safe once.
     is_examined: bool,
+    /// The id of a claim is `PREFIX-COUNT`.
     prefix: String,
     count: u64,
-    /// What one claim leaves to the next.
+    /// The parameters of the next claim. Some carry over from the previous one, such as the excluded rows.
     parameters: ClaimParameters,
     excluded_since: Instant,
     /// Claims whose result was lost. Their rows are released before the next claim.
@@ -48,8 +53,9 @@ pub(super) struct Claims {
 }
 
 impl Claims {
-    /// `instance` is unique among all relays. The goal replaces its start, so that a claim fits
-    /// into the same column as before.
+    /// `instance` is unique among all relays. Its first characters are replaced by `goal`, a hash of the
+    /// relay's destination. Replacing them keeps the length of a claim's id, so it fits into existing
+    /// columns.
     pub(super) fn new(relay: Arc<Relay>, instance: &str) -> Self {
         let goal = goal(&relay);
         Self {
@@ -65,8 +71,8 @@ impl Claims {
         }
     }
 
-    /// Until then, a table that does not fit stops the relay. Later it may be a migration that is
-    /// under way, so the relay waits.
+    /// Whether the table has passed its examination at startup. Until then, a table that does not fit stops
+    /// the relay. Later the cause may be a migration that is under way, so the relay waits.
     pub(super) fn has_begun(&self) -> bool {
         self.is_examined
     }
@@ -112,6 +118,7 @@ impl Claims {
         }
         let rows = self.outbox.checked(claimed)?;
         self.lost.clear();
+        // The first three columns describe the search for rows: see `sweep` in `claim::CHOOSE`.
         let is_exhausted = rows.first().is_none_or(|row| row.get(0));
         self.parameters.mark = rows.first().and_then(|row| row.get(1));
         let is_front_stuck = rows.first().is_some_and(|row| row.get(2));
@@ -140,7 +147,8 @@ impl Claims {
     }
 }
 
-/// A lost claim may still be running. The lock waits for it, so its rows are visible afterwards.
+/// In one transaction: takes the lock, releases the rows of the `lost` claims, and claims rows. A lost
+/// claim may still be running. The lock waits for it, so its rows are visible afterwards.
 async fn claim(
     Connection { session, statements, .. }: &Connection,
     relay: &Relay,
@@ -151,12 +159,12 @@ async fn claim(
     let claims: [Parameter<'_>; 1] = [(&lost, Type::TEXT_ARRAY)];
     let sql = if parameters.looks_behind { &statements.claim_behind } else { &statements.claim };
     let parameters = parameters.list();
-    let mut all = vec![(statements.lock.as_str(), table.as_slice())];
+    let mut transaction = vec![(statements.lock.as_str(), table.as_slice())];
     if !lost.is_empty() {
-        all.push((&statements.give_back, &claims));
+        transaction.push((&statements.give_back, &claims));
     }
-    all.push((sql, &parameters));
-    Ok(session.commit(&all).await?.pop().unwrap_or_default())
+    transaction.push((sql, &parameters));
+    Ok(session.commit(&transaction).await?.pop().unwrap_or_default())
 }
 
 /// Finds the rows for which a claim fails, and leaves them out of the next ones. Returns whether it
@@ -167,11 +175,11 @@ async fn exclude_refused(
     parameters: &mut ClaimParameters,
 ) -> Result<bool, DatabaseError> {
     let due = session.run(&statements.list_due, &parameters.list()).await?;
-    let before = parameters.excluded_ids.len();
-    for row in due.iter().take(EXCLUDED_MAX.saturating_sub(before)) {
+    let excluded_before = parameters.excluded_ids.len();
+    for row in due.iter().take(EXCLUDED_MAX.saturating_sub(excluded_before)) {
         let (id, aggregate): (String, Option<String>) = (row.get(0), row.get(1));
-        let one = ClaimParameters::for_row(&id, &parameters.claim);
-        match session.probe(&statements.claim_one, &one.list()).await {
+        let row_parameters = ClaimParameters::for_row(&id, &parameters.claim);
+        match session.probe(&statements.claim_one, &row_parameters.list()).await {
             Err(error) if error.is_about_a_row() => {
                 let relay = &relay.name;
                 tracing::error!(
@@ -185,7 +193,7 @@ async fn exclude_refused(
             tried => drop(tried?),
         }
     }
-    Ok(parameters.excluded_ids.len() > before)
+    Ok(parameters.excluded_ids.len() > excluded_before)
 }
 
 async fn settle(connection: &Connection, results: &[RowResult]) -> Result<usize, DatabaseError> {
@@ -194,8 +202,8 @@ async fn settle(connection: &Connection, results: &[RowResult]) -> Result<usize,
     Ok(rows.iter().filter(|row| row.get::<_, bool>(0)).count())
 }
 
-/// Settles row by row. A refused failure is stored as a pause. If that is refused too, or a success
-/// is, the row stays claimed until `return_after`.
+/// Stores outcomes row by row, after the table has refused the whole batch. If it refuses a failure, the
+/// row is only postponed. If it refuses that too, or a success, the row stays claimed until `return_after`.
 async fn settle_each(
     connection: &Connection,
     relay: &Relay,
@@ -211,7 +219,8 @@ async fn settle_each(
         };
         if let Some(pause) = pause {
             let later = RowResult { outcome: RowOutcome::Later(pause), ..result.clone() };
-            // A table that refuses the whole reason may still take its note.
+            // A table that refuses the whole reason may still accept its start, the note "may have run at
+            // DATE".
             let history =
                 History::parse(later.reason.as_deref().unwrap_or_default(), Retention::UNKNOWN);
             let note = history.may_have_run().then(|| history.noted(""));

@@ -1,4 +1,5 @@
-//! Regularly returns the rows of dead relays, deletes old rows, and updates the table's metrics.
+//! A relay's periodic work on its outbox table. It makes rows pending again whose relay has died, deletes
+//! old published rows, and updates the table's metrics.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,7 +36,7 @@ pub(super) async fn run(relay: Arc<Relay>, stop: CancellationToken, job: JobMetr
     }
 }
 
-/// Returns whether old rows are left.
+/// Does one round of housekeeping. Returns whether old rows are left to delete.
 async fn clean(
     outbox: &mut Outbox,
     relay: &Relay,
@@ -49,6 +50,7 @@ async fn clean(
     }
     let stats = outbox.stats().await?;
     job.set_table_stats(stats.oldest, stats.oldest_publishing, stats.parked);
+    // No row is unfinished, so no retry will come that could clear an earlier failure of the destination.
     if stats.oldest <= 0.0 {
         job.contact(Peer::of(&relay.destination)).forget_failure();
     }

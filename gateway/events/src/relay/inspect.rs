@@ -12,7 +12,7 @@ use crate::database::{DatabaseError, Session, Statement};
 use crate::settings::Relay;
 use crate::sql::quoted;
 
-/// The length of a claim after a few hours. It grows with its counter.
+/// The length of a claim's id after a few hours. The id ends with a counter, so it grows.
 pub(super) const CLAIM_LENGTH: u8 = 40;
 
 /// The columns that a relay writes.
@@ -63,17 +63,19 @@ pub(super) async fn verify(
     }
 }
 
-/// Why columns that exist cannot serve, and which missing ones cannot be added.
+/// A message for each column that has an unsuitable type, or that is missing and cannot be added by a
+/// migration.
 fn unfit_columns(relay: &Relay, table: &Table) -> Vec<String> {
     let layout = &relay.layout;
-    let mut texts = Vec::new();
+    let mut messages = Vec::new();
     let section = format!("`[relay.{}.columns]`", relay.name);
     let extra = relay.extra_columns();
     let optional = layout.headers.iter().chain(&layout.trace_context).chain(&extra);
     for name in optional.map(String::as_str).chain([layout.column("payload")]) {
         if table.column(name).is_none() {
-            let known: Vec<String> = table.columns.iter().map(|own| quoted(&own.name)).collect();
-            texts.push(format!(
+            let known: Vec<String> =
+                table.columns.iter().map(|column| quoted(&column.name)).collect();
+            messages.push(format!(
                 "the table {} has no column {}. It has {}. {section} takes other names",
                 table.name,
                 quoted(name),
@@ -81,9 +83,11 @@ fn unfit_columns(relay: &Relay, table: &Table) -> Vec<String> {
             ));
         }
     }
+    // `usual` is the column's default name, and `name` is its name in this table.
     for (usual, name) in &layout.columns {
         let Some(column) = table.column(name) else { continue };
         let base = column.base_type.as_str();
+        // PostgreSQL's `typcategory`: S is a string, E an enumeration, N a number, and D a date or time.
         let category = column.category.as_str();
         let is_shorter = |length: i32| column.length_max.is_some_and(|max| max < length);
         let longest = layout.statuses().map(|status| status.chars().count()).into_iter().max();
@@ -111,7 +115,7 @@ fn unfit_columns(relay: &Relay, table: &Table) -> Vec<String> {
             "claim" | "last_error" if column.is_required => "must allow NULL",
             _ => continue,
         };
-        texts.push(format!(
+        messages.push(format!(
             "the column {} of {} is `{}`, and as `{usual}` it {rule}. Change it, or give `{usual}` a \
              new name in {section}",
             quoted(name),
@@ -119,7 +123,7 @@ fn unfit_columns(relay: &Relay, table: &Table) -> Vec<String> {
             column.declared_type
         ));
     }
-    texts
+    messages
 }
 
 /// Lets the server plan each statement, which checks types and rights and changes nothing.
@@ -129,7 +133,7 @@ async fn plan(session: &Session, statements: &Statements) -> Result<(), Database
     let settle = SettleParameters::default();
     let claim = claim.list();
     let settle = settle.list();
-    let all: [Statement<'_>; 6] = [
+    let explained: [Statement<'_>; 6] = [
         (&explain(&statements.claim_behind), &claim),
         (&explain(&statements.settle), &settle),
         (&explain(&statements.return_stuck), &[(&0.0_f64, Type::FLOAT8)]),
@@ -137,5 +141,5 @@ async fn plan(session: &Session, statements: &Statements) -> Result<(), Database
         (&explain(&statements.parked), &[(&0_i64, Type::INT8)]),
         (&explain(&statements.return_parked), &[(&None::<Vec<String>>, Type::TEXT_ARRAY)]),
     ];
-    session.commit(&all).await.map(drop)
+    session.commit(&explained).await.map(drop)
 }

@@ -1,8 +1,9 @@
-//! The SQL that adapts an existing table to a relay.
+//! Generates the SQL that adapts an existing outbox table to a relay. The SQL is only printed, for an
+//! operator to run.
 //!
-//! It is safe on a table with history: no row that was sent is sent again, and no row that may be
-//! unsent counts as sent. A constant default gives the existing rows their value without writing
-//! them, and new rows get another default afterwards.
+//! It is safe on a table that already has rows: no row that was sent is sent again, and no row that may be
+//! unsent counts as sent. A constant default gives the existing rows their value without writing them, and
+//! new rows get another default afterwards.
 
 use super::statements::names;
 use super::table::{column_definition, missing_indexes};
@@ -33,11 +34,13 @@ pub(super) fn missing_columns(relay: &Relay, table: &Table, parts: &[TablePart])
         .columns
         .iter()
         .map(|(usual, _)| *usual)
-        .filter(|own| column(own).is_none())
+        .filter(|usual| column(usual).is_none())
         .collect();
-    let history = match column("published_at") {
+    let sent_column = match column("published_at") {
         _ if column("status").is_some() => SentColumn::Status,
-        Some(own) if !own.is_required && !own.fills_itself() => SentColumn::PublishedAt,
+        Some(published_at) if !published_at.is_required && !published_at.fills_itself() => {
+            SentColumn::PublishedAt
+        }
         Some(_) | None => SentColumn::Unknown,
     };
     let mut lines = vec![format!(
@@ -48,20 +51,22 @@ pub(super) fn missing_columns(relay: &Relay, table: &Table, parts: &[TablePart])
         relay.name
     )];
     lines.extend(
-        remarks(relay, &missing, history, table).into_iter().map(|line| format!("-- {line}")),
+        remarks(relay, &missing, sent_column, table).into_iter().map(|line| format!("-- {line}")),
     );
     lines.extend(add_labels(relay, table));
     lines.extend(["BEGIN;", "SET LOCAL lock_timeout = '5s';"].map(str::to_owned));
-    lines.extend(add_columns(relay, table, &missing, history));
-    // The status must be right before anybody sees it. The order can follow without the lock.
-    let backfill = backfill(relay, table, &missing, history);
-    match history {
+    lines.extend(add_columns(relay, table, &missing, sent_column));
+    // If the backfill sets statuses, it must be in the transaction, so that nobody sees a wrong status. If
+    // it only sets the order, it can follow the commit, without the table's lock.
+    let backfill = backfill(relay, table, &missing, sent_column);
+    match sent_column {
         SentColumn::PublishedAt => lines.extend(backfill.into_iter().chain(["COMMIT;".to_owned()])),
         SentColumn::Status | SentColumn::Unknown => {
             lines.extend(["COMMIT;".to_owned()].into_iter().chain(backfill));
         }
     }
-    // This rewrites the table, which forgets the order of writing. So it follows the backfill.
+    // This rewrites the table, which loses the order in which rows were written. So it follows the
+    // backfill.
     if missing.contains(&"id") {
         let add = "ALTER TABLE {table} ADD COLUMN {id} uuid NOT NULL DEFAULT gen_random_uuid();";
         lines.push(fill(add, &names(relay, table)));
@@ -70,13 +75,14 @@ pub(super) fn missing_columns(relay: &Relay, table: &Table, parts: &[TablePart])
     lines.join("\n")
 }
 
+/// What the operator should know before running the SQL. They are printed as SQL comments.
 fn remarks(
     relay: &Relay,
     missing: &[&str],
-    history: SentColumn,
+    sent_column: SentColumn,
     table: &Table,
 ) -> Vec<&'static str> {
-    let mut remarks = match history {
+    let mut remarks = match sent_column {
         SentColumn::Status => Vec::new(),
         SentColumn::PublishedAt => vec![
             "Rows with a `published_at` count as published, and are deleted after `delete_after`.",
@@ -100,33 +106,38 @@ fn remarks(
     remarks
 }
 
-fn add_columns(relay: &Relay, table: &Table, missing: &[&str], history: SentColumn) -> Vec<String> {
+fn add_columns(
+    relay: &Relay,
+    table: &Table,
+    missing: &[&str],
+    sent_column: SentColumn,
+) -> Vec<String> {
     let layout = &relay.layout;
     let values = names(relay, table);
     let mut added = Vec::new();
-    let mut later = Vec::new();
-    let mut own_names = Vec::new();
+    let mut alterations = Vec::new();
+    let mut added_names = Vec::new();
     for usual in missing {
         let name = quoted(layout.column(usual));
-        if own_names.contains(&name) {
+        if added_names.contains(&name) {
             continue;
         }
         let definition = match (*usual, layout.mapping) {
             ("id", _) => continue,
             ("status", _) => {
-                later.push(fill("{status} SET DEFAULT {pending}", &values));
-                let is_known = history == SentColumn::PublishedAt;
+                alterations.push(fill("{status} SET DEFAULT {pending}", &values));
+                let is_known = sent_column == SentColumn::PublishedAt;
                 let status = if is_known { &layout.published } else { &layout.parked };
                 format!("text NOT NULL DEFAULT {}", literal(status))
             }
             // Unlike a sequence, an identity needs no grant for the role that inserts.
             ("seq", _) => {
-                later.push(format!("{name} DROP DEFAULT"));
-                later.push(format!("{name} ADD GENERATED BY DEFAULT AS IDENTITY"));
+                alterations.push(format!("{name} DROP DEFAULT"));
+                alterations.push(format!("{name} ADD GENERATED BY DEFAULT AS IDENTITY"));
                 "bigint NOT NULL DEFAULT 0".to_owned()
             }
-            ("last_error", _) if history == SentColumn::Unknown => {
-                later.push(format!("{name} DROP DEFAULT"));
+            ("last_error", _) if sent_column == SentColumn::Unknown => {
+                alterations.push(format!("{name} DROP DEFAULT"));
                 "text DEFAULT 'it is older than the relay, and may have been sent'".to_owned()
             }
             ("aggregate_id", Some(Mapping::EventuateTram)) => {
@@ -135,28 +146,33 @@ fn add_columns(relay: &Relay, table: &Table, missing: &[&str], history: SentColu
             ("event_type", Some(Mapping::EventuateTram)) => {
                 "text GENERATED ALWAYS AS (headers::json ->> 'event-type') STORED".to_owned()
             }
-            // Its subscribers read the whole table in order.
+            // Watermill's subscribers read the whole table in order, so all rows get the same aggregate.
             ("aggregate_id", Some(Mapping::Watermill)) => "text DEFAULT 'all'".to_owned(),
             _ => column_definition(usual, layout),
         };
         added.push(format!("ADD COLUMN {name} {definition}"));
-        own_names.push(name);
+        added_names.push(name);
     }
     let alter = |change: &String| format!("ALTER TABLE {} ALTER {change};", table.name);
     let add = format!("ALTER TABLE {}\n  {};", table.name, added.join(",\n  "));
-    (!added.is_empty()).then_some(add).into_iter().chain(later.iter().map(alter)).collect()
+    (!added.is_empty()).then_some(add).into_iter().chain(alterations.iter().map(alter)).collect()
 }
 
 /// The statement that gives unsent rows their status and their order.
-fn backfill(relay: &Relay, table: &Table, missing: &[&str], history: SentColumn) -> Option<String> {
+fn backfill(
+    relay: &Relay,
+    table: &Table,
+    missing: &[&str],
+    sent_column: SentColumn,
+) -> Option<String> {
     let mut values = names(relay, table);
-    let (also, unsent) = match history {
+    let (also, unsent) = match sent_column {
         SentColumn::PublishedAt => ("{status} = {pending}, ", "{published_at} IS NULL"),
         SentColumn::Status | SentColumn::Unknown => ("", "{status} IS DISTINCT FROM {published}"),
     };
     if !missing.contains(&"seq") {
         let mark = "UPDATE {table} SET {status} = {pending} WHERE {published_at} IS NULL;";
-        return (history == SentColumn::PublishedAt).then(|| fill(mark, &values));
+        return (sent_column == SentColumn::PublishedAt).then(|| fill(mark, &values));
     }
     let id = table.column(relay.layout.column("id"));
     let is_serial = id.is_some_and(|id| id.category == "N" && id.fills_itself());
@@ -173,7 +189,8 @@ fn backfill(relay: &Relay, table: &Table, missing: &[&str], history: SentColumn)
 
 /// The statements that add the missing statuses to an enumeration.
 fn add_labels(relay: &Relay, table: &Table) -> Vec<String> {
-    let column = table.column(relay.layout.column("status")).filter(|own| own.category == "E");
+    let column =
+        table.column(relay.layout.column("status")).filter(|column| column.category == "E");
     let Some(column) = column else { return Vec::new() };
     let statuses = relay.layout.statuses().into_iter();
     let missing = statuses.filter(|status| !column.labels.iter().any(|label| label == status));

@@ -1,4 +1,8 @@
-//! A connection to the outbox table, opened on demand, and the operations that need no state.
+//! A relay's connection to its outbox table, which is opened on demand.
+//!
+//! It also has the operations on the table other than claiming and settling rows: the examination at
+//! startup, housekeeping, statistics, and listing or returning *parked* rows (those set aside for an
+//! operator).
 
 use std::sync::Arc;
 
@@ -111,24 +115,27 @@ impl Outbox {
     /// Makes the rows of dead relays due again. Returns how many.
     pub(super) async fn return_stuck(&mut self) -> anyhow::Result<u64> {
         let age = self.relay.return_after.as_secs_f64();
-        Ok(count(&self.run(|all| Some(&all.return_stuck), &[(&age, Type::FLOAT8)]).await?, 0))
+        Ok(count(
+            &self.run(|statements| Some(&statements.return_stuck), &[(&age, Type::FLOAT8)]).await?,
+            0,
+        ))
     }
 
     pub(super) async fn park_without_id(&mut self) -> anyhow::Result<()> {
-        self.run(|all| all.park_without_id.as_ref(), &[]).await.map(drop)
+        self.run(|statements| statements.park_without_id.as_ref(), &[]).await.map(drop)
     }
 
     /// Deletes one batch of old published rows. Returns whether there may be more.
     pub(super) async fn delete_old(&mut self) -> anyhow::Result<bool> {
         let age = self.relay.delete_after.as_secs_f64();
         let parameters: [Parameter<'_>; 2] = [(&age, Type::FLOAT8), (&DELETE_STEP, Type::INT8)];
-        let deleted = self.run(|all| Some(&all.delete_old), &parameters).await?;
+        let deleted = self.run(|statements| Some(&statements.delete_old), &parameters).await?;
         Ok(deleted.len() as u64 >= DELETE_STEP.unsigned_abs())
     }
 
     pub(crate) async fn stats(&mut self) -> anyhow::Result<TableStats> {
         let goal = goal(&self.relay);
-        let rows = self.run(|all| Some(&all.stats), &[(&goal, Type::TEXT)]).await?;
+        let rows = self.run(|statements| Some(&statements.stats), &[(&goal, Type::TEXT)]).await?;
         let row = rows.first().context("the statement gives a row")?;
         let age = |column: usize| row.get::<_, Option<f64>>(column).unwrap_or(0.0).max(0.0);
         Ok(TableStats {
@@ -141,7 +148,7 @@ impl Outbox {
 
     /// The oldest parked rows: id, type, attempts and reason.
     pub(crate) async fn parked(&mut self, limit: i64) -> anyhow::Result<Vec<[String; 4]>> {
-        let rows = self.run(|all| Some(&all.parked), &[(&limit, Type::INT8)]).await?;
+        let rows = self.run(|statements| Some(&statements.parked), &[(&limit, Type::INT8)]).await?;
         let texts = |row: &Row| {
             [0_usize, 1, 2, 3]
                 .map(|column| row.get::<_, Option<String>>(column).unwrap_or_default())
@@ -149,13 +156,15 @@ impl Outbox {
         Ok(rows.iter().map(texts).collect())
     }
 
-    /// Makes these parked rows due again, or all for `None`. Returns how many, and how many of all
-    /// were left out because they could run twice.
+    /// Makes these parked rows due again, or all for `None`. Returns how many were changed. For `None`, it
+    /// also returns how many were left out because they could run twice.
     pub(crate) async fn return_parked(
         &mut self,
         ids: Option<&[String]>,
     ) -> anyhow::Result<(u64, u64)> {
-        let rows = self.run(|all| Some(&all.return_parked), &[(&ids, Type::TEXT_ARRAY)]).await?;
+        let rows = self
+            .run(|statements| Some(&statements.return_parked), &[(&ids, Type::TEXT_ARRAY)])
+            .await?;
         Ok((count(&rows, 0), count(&rows, 1)))
     }
 }
@@ -164,7 +173,8 @@ fn count(rows: &[Row], column: usize) -> u64 {
     rows.first().map_or(0, |row| row.get::<_, i64>(column).unsigned_abs())
 }
 
-/// How each claim of this relay begins: a short hash of where it sends, and under which name.
+/// The prefix of this relay's claim ids: a short hash of its destination and its consumer name. It reveals
+/// relays that take rows from one table but send them to different places.
 pub(super) fn goal(relay: &Relay) -> String {
     let hash = Sha256::digest(format!("{:?} {}", relay.goal(), relay.outgoing.consumer));
     format!("g{}", hex(&hash[..3]))

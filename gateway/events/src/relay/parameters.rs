@@ -1,5 +1,7 @@
-//! The parameters of the statements that claim and settle rows. A running relay and a trial of its
-//! table both use them.
+//! The parameters of the SQL statements that claim outbox rows and store their outcomes (`settle`).
+//!
+//! A running relay uses them, and so does the trial that tests its table. `claim.rs` and `statements.rs`
+//! have the SQL.
 
 use tokio_postgres::types::Type;
 
@@ -10,18 +12,21 @@ use crate::database::Parameter;
 #[derive(Debug, Default)]
 pub(super) struct ClaimParameters {
     pub(super) rows_max: i64,
+    /// The claim's unique id, which is written into the claimed rows.
     pub(super) claim: String,
     pub(super) bytes_max: i64,
-    /// The aggregate to go on behind; for `claim_one`, the id.
+    /// The aggregate after which the search behind the front of the queue continues. For `claim_one`, this
+    /// is the row's id instead.
     pub(super) mark: Option<String>,
     /// Whether the front of the queue had too few rows for the last claim.
     pub(super) looks_behind: bool,
+    /// Rows that the table has refused to change. Claims leave out these rows and their aggregates.
     pub(super) excluded_ids: Vec<String>,
     pub(super) excluded_aggregates: Vec<String>,
 }
 
 impl ClaimParameters {
-    /// For `claim_one`.
+    /// The parameters for the statement `claim_one`, which claims only the row with this id.
     pub(super) fn for_row(id: &str, claim: &str) -> Self {
         let claim = claim.to_owned();
         let mark = Some(id.to_owned());
@@ -40,7 +45,7 @@ impl ClaimParameters {
     }
 }
 
-/// The parameters of `settle`.
+/// The parameters of the statement `settle`: parallel arrays with one element for each row.
 #[derive(Debug, Default)]
 pub(super) struct SettleParameters<'a> {
     ids: Vec<&'a str>,
@@ -53,7 +58,7 @@ pub(super) struct SettleParameters<'a> {
 
 impl<'a> SettleParameters<'a> {
     pub(super) fn new(results: &'a [RowResult]) -> Self {
-        let mut all = Self::default();
+        let mut parameters = Self::default();
         for result in results {
             let (outcome, pause) = match result.outcome {
                 RowOutcome::Done => ("done", 0.0),
@@ -61,15 +66,17 @@ impl<'a> SettleParameters<'a> {
                 RowOutcome::Failed(pause) => ("failed", pause.as_secs_f64()),
                 RowOutcome::Dead => ("dead", 0.0),
             };
-            all.ids.push(&result.key.id);
-            all.seqs.push(result.key.seq.as_deref());
-            all.claims.push(&result.key.claim);
-            all.outcomes.push(outcome);
-            all.pauses.push(pause);
+            parameters.ids.push(&result.key.id);
+            parameters.seqs.push(result.key.seq.as_deref());
+            parameters.claims.push(&result.key.claim);
+            parameters.outcomes.push(outcome);
+            parameters.pauses.push(pause);
             // PostgreSQL's text cannot hold a NUL.
-            all.reasons.push(result.reason.as_ref().map(|reason| reason.replace('\0', "\\0")));
+            parameters
+                .reasons
+                .push(result.reason.as_ref().map(|reason| reason.replace('\0', "\\0")));
         }
-        all
+        parameters
     }
 
     pub(super) fn list(&self) -> [Parameter<'_>; 6] {

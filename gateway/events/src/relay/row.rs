@@ -1,4 +1,5 @@
-//! A claimed row, how it becomes an event, and what became of it.
+//! An outbox row that a relay has claimed: how it is read from the claim's result, how it becomes an event,
+//! and the outcome of sending it.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -11,7 +12,8 @@ use crate::event::{Event, Header};
 use crate::history::{History, HistoryStore, Retention};
 use crate::outgoing::TRACE_CONTEXT;
 
-/// Where a claim's result has the row's number, and where its contents begin.
+/// Column indexes in the result of `claim::TAKE`. `NUMBER` is the row's position in the claim. Its metadata
+/// follows, and its contents begin at `CONTENTS`.
 const NUMBER: usize = 3;
 const CONTENTS: usize = NUMBER + 9;
 
@@ -19,7 +21,7 @@ const CONTENTS: usize = NUMBER + 9;
 #[derive(Clone, Debug, Default)]
 pub(super) struct RowKey {
     pub(super) id: String,
-    /// A partitioned table cannot enforce unique ids.
+    /// Tells rows with the same id apart, because a partitioned table cannot enforce unique ids.
     pub(super) seq: Option<String>,
     pub(super) claim: Arc<str>,
 }
@@ -47,7 +49,8 @@ pub(super) struct Row {
     created: Option<SystemTime>,
 }
 
-/// The history that a claim has read from `last_error`. It is stored there again with the row's outcome.
+/// Whether an earlier attempt may have run. It is read from a note at the start of `last_error`, and stored
+/// there again with the row's outcome.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RowHistory(History);
 
@@ -58,7 +61,8 @@ impl HistoryStore for RowHistory {
         Ok(self.0)
     }
 
-    /// The claim is stored already. If it gets no outcome, housekeeping turns it into a note.
+    /// Nothing needs to be written, because the stored claim already shows the attempt. If the row gets no
+    /// outcome, housekeeping notes in `last_error` that it may have run.
     async fn write_ahead(&mut self, _: History) -> Result<(), Infallible> {
         Ok(())
     }
@@ -126,33 +130,33 @@ impl Row {
 
     fn read(row: &tokio_postgres::Row, claim: &Arc<str>, extra: &[String], max: usize) -> Self {
         let size = usize::try_from(row.get::<_, i64>(NUMBER + 1)).unwrap_or(usize::MAX);
-        let time = |place: usize| {
-            let seconds = row.get::<_, Option<f64>>(place)?;
+        let time = |column: usize| {
+            let seconds = row.get::<_, Option<f64>>(column)?;
             UNIX_EPOCH.checked_add(Duration::try_from_secs_f64(seconds).ok()?)
         };
         let key =
             RowKey { id: row.get(NUMBER + 2), seq: row.get(NUMBER + 3), claim: claim.clone() };
-        let mut read = Self {
+        let mut claimed_row = Self {
             attempts: u32::try_from(row.get::<_, i32>(NUMBER + 4)).unwrap_or(0),
             created: time(NUMBER + 5),
             is_old: row.get(NUMBER + 6),
             claimed: time(NUMBER + 7),
             ..Self::new(key, row.get::<_, Option<&str>>(NUMBER + 8).unwrap_or_default())
         };
-        read.defect = match size <= max {
+        claimed_row.defect = match size <= max {
             true => {
-                read.size = size;
-                read.read_contents(row, extra).err()
+                claimed_row.size = size;
+                claimed_row.read_contents(row, extra).err()
             }
             false => Some(format!("it has {size} bytes, and `max_payload` allows {max}")),
         };
-        read
+        claimed_row
     }
 
     fn read_contents(&mut self, row: &tokio_postgres::Row, extra: &[String]) -> Result<(), String> {
-        let bytes = |place: usize| row.get::<_, Option<&[u8]>>(CONTENTS + place);
-        let text = |place: usize, name: &str| {
-            let text = bytes(place).map(std::str::from_utf8).transpose();
+        let bytes = |index: usize| row.get::<_, Option<&[u8]>>(CONTENTS + index);
+        let text = |index: usize, name: &str| {
+            let text = bytes(index).map(std::str::from_utf8).transpose();
             text.map_err(|_| format!("its column for `{name}` is not UTF-8"))
         };
         self.aggregate = bytes(0).map(<[u8]>::to_vec);
@@ -162,11 +166,12 @@ impl Row {
         self.headers = headers.ok_or("its column for `headers` is not a JSON object")?;
         // A broken trace context must not hold up its event.
         let trace = trace_context(text(4, "trace_context").ok().flatten().unwrap_or_default());
-        self.headers
-            .retain(|(name, _)| !trace.iter().any(|(own, _)| own.eq_ignore_ascii_case(name)));
+        self.headers.retain(|(name, _)| {
+            !trace.iter().any(|(trace_name, _)| trace_name.eq_ignore_ascii_case(name))
+        });
         self.headers.extend(trace);
-        for (place, name) in extra.iter().enumerate() {
-            self.columns.push((name.clone(), text(5 + place, name)?.map(str::to_owned)));
+        for (index, name) in extra.iter().enumerate() {
+            self.columns.push((name.clone(), text(5 + index, name)?.map(str::to_owned)));
         }
         Ok(())
     }
@@ -185,7 +190,8 @@ impl Row {
         }
     }
 
-    /// Frees its contents.
+    /// Turns the row into its result, which frees its contents. If an undelivered event may have run, the
+    /// reason begins with a note that says so.
     pub(super) fn result(self, outcome: RowOutcome, reason: Option<String>) -> RowResult {
         let RowHistory(history) = self.history;
         let reason = match outcome != RowOutcome::Done && history.may_have_run() {
@@ -196,19 +202,19 @@ impl Row {
     }
 }
 
-/// The members of a JSON object. A value that is no string stays JSON text.
+/// The fields of a JSON object, as headers. A value that is not a string stays JSON text.
 fn json_headers(text: &str) -> Option<Vec<Header>> {
     if text.trim().is_empty() {
         return Some(Vec::new());
     }
-    let members: Option<std::collections::BTreeMap<String, Option<&RawValue>>> =
+    let fields: Option<std::collections::BTreeMap<String, Option<&RawValue>>> =
         serde_json::from_str(text).ok()?;
     let value = |value: &RawValue| {
         serde_json::from_str::<String>(value.get()).unwrap_or_else(|_| value.get().to_owned())
     };
     let header =
-        |(name, own): (String, Option<&RawValue>)| (name, own.map(|raw| value(raw).into()));
-    Some(members.into_iter().flatten().map(header).collect())
+        |(name, json): (String, Option<&RawValue>)| (name, json.map(|raw| value(raw).into()));
+    Some(fields.into_iter().flatten().map(header).collect())
 }
 
 /// The trace headers in a `traceparent` value, a JSON object, or Java's properties, which Debezium's
@@ -220,7 +226,9 @@ fn trace_context(text: &str) -> Vec<Header> {
     };
     let lines = text.lines().filter(|line| !line.trim().is_empty() && !line.starts_with('#'));
     let mut headers = json_headers(text).unwrap_or_else(|| lines.map(line).collect());
-    headers.retain(|(name, _)| TRACE_CONTEXT.iter().any(|own| own.eq_ignore_ascii_case(name)));
+    headers.retain(|(name, _)| {
+        TRACE_CONTEXT.iter().any(|trace_name| trace_name.eq_ignore_ascii_case(name))
+    });
     headers
 }
 

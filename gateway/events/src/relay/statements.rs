@@ -1,4 +1,7 @@
 //! The SQL statements of a relay, adapted to the columns and statuses of its table.
+//!
+//! The constants are templates. `Statements::new` fills each `{placeholder}` with a quoted name, a status
+//! or a piece of SQL. The SQL that claims rows is in `claim.rs`.
 
 use super::claim;
 use crate::database::catalog::Table;
@@ -6,8 +9,9 @@ use crate::history::{NEEDS_CHECK, NOTE};
 use crate::settings::Relay;
 use crate::sql::{delete_some, fill, literal, quoted};
 
-/// `$1` ids, `$2` their `seq`, `$3` claims, `$4` outcomes, `$5` seconds until they are due again,
-/// `$6` reasons. A row may belong to another relay by now, so its claim must match.
+/// Stores the outcomes of rows. The parameters are parallel arrays: `$1` ids, `$2` their `seq`, `$3`
+/// claims, `$4` outcomes, `$5` seconds until they are due again, `$6` reasons. A row may belong to another
+/// relay by now, so its claim must match.
 const SETTLE: &str = "\
 UPDATE {table} o SET
   {status} = (CASE r.fate WHEN 'done' THEN {published} WHEN 'dead' THEN {parked} ELSE {pending} END)::{status_type},
@@ -37,14 +41,15 @@ WITH returned AS (
   RETURNING 1)
 SELECT count(*) FROM returned";
 
-/// The part of [`RETURN_STUCK`] for a relay that sends to routes. The lost relay may have sent the row,
-/// so the row gets the note of a [doubt](crate::history), unless it has an earlier one.
+/// The part of [`RETURN_STUCK`] for a relay that sends to routes. The relay that died may have sent the
+/// row, so `last_error` gets the [note](crate::history) "may have run at DATE", unless it has an earlier
+/// one.
 const NOTE_DOUBT: &str = ",
     {last_error} = CASE WHEN {last_error}::text ~ {note_pattern} THEN {last_error}::text ELSE left({note} || to_char(
       coalesce({locked_at}, {created_at})::timestamptz AT TIME ZONE 'UTC', 'Dy, DD Mon YYYY HH24:MI:SS \"GMT\"'),
       {reason_length_max}) END";
 
-/// An event without an id has no idempotency key.
+/// Parks pending rows without an id, because such an event has no idempotency key.
 const PARK_WITHOUT_ID: &str = "\
 UPDATE {table} o SET {status} = {parked}, {last_error} = {reason}
 FROM (SELECT 'the row has no id'::text AS reason) r WHERE o.{status} = {pending} AND o.{id} IS NULL";
@@ -53,8 +58,9 @@ FROM (SELECT 'the row has no id'::text AS reason) r WHERE o.{status} = {pending}
 const IS_OLD: &str =
     "{status} = {published} AND {published_at} < now() - make_interval(secs => $1)";
 
-/// The ages in seconds of the oldest unfinished row and of the oldest claim, the number of parked
-/// rows, and whether a claim has another goal than `$1`.
+/// The ages in seconds of the oldest unfinished row and of the oldest claim, the number of parked rows, and
+/// whether a claim comes from a relay with another destination or name. `$1` is this relay's prefix for
+/// claims: see `outbox::goal`.
 const STATS: &str = "\
 SELECT
   (extract(epoch FROM now()) - extract(epoch FROM least(
@@ -186,7 +192,7 @@ pub(super) fn names(relay: &Relay, table: &Table) -> Vec<(&'static str, String)>
         ("published", literal(&layout.published)),
         ("parked", literal(&layout.parked)),
     ];
-    values.extend(layout.columns.iter().map(|(usual, own)| (*usual, quoted(own))));
+    values.extend(layout.columns.iter().map(|(usual, name)| (*usual, quoted(name))));
     values
 }
 
@@ -199,17 +205,19 @@ fn contents(relay: &Relay, table: &Table) -> (String, String) {
     let extra = relay.extra_columns();
     let required = ["aggregate_id", "event_type", "payload"].map(|name| Some(layout.column(name)));
     let optional = [layout.headers.as_deref(), layout.trace_context.as_deref()];
-    let names = required.into_iter().chain(optional).chain(extra.iter().map(|own| Some(&**own)));
+    let names = required.into_iter().chain(optional).chain(extra.iter().map(|name| Some(&**name)));
     let mut sizes = Vec::new();
     let mut contents = Vec::new();
-    for (place, name) in names.enumerate() {
+    for (index, name) in names.enumerate() {
         let Some(column) = name.and_then(|name| table.column(name)) else {
             contents.push("NULL::bytea".to_owned());
             continue;
         };
         let name = format!("o.{}", quoted(&column.name));
-        // A binary aggregate is sent in its text form, `\x…`: that is the key of its earlier records.
-        let (measured, bytes) = match column.base_type == "bytea" && (2..5).contains(&place) {
+        // The indexes 2 to 4 are the payload, the headers and the trace context. Only these are read as raw
+        // bytes. A binary aggregate is sent in its text form, `\x…`, because that is the key of its earlier
+        // records.
+        let (measured, bytes) = match column.base_type == "bytea" && (2..5).contains(&index) {
             true => (name.clone(), format!("{name}::bytea")),
             false => (format!("{name}::text"), format!("convert_to({name}::text, '{encoding}')")),
         };

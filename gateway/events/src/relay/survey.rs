@@ -1,5 +1,5 @@
-//! Looks for what would hold up, repeat or reorder events although the relay's statements run:
-//! defaults, constraints, rows that are there, and indexes.
+//! Checks an outbox table for anything that would delay, repeat or reorder events even though the relay's
+//! statements run. It looks at defaults, constraints, existing rows and indexes, and changes nothing.
 
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
@@ -13,7 +13,7 @@ use crate::history::NOTE_LENGTH_MAX;
 use crate::settings::Relay;
 use crate::sql::{literal, quoted};
 
-/// No claim gets longer.
+/// The greatest length that the id of a claim reaches.
 const CLAIM_LENGTH_MAX: i32 = 48;
 
 /// The `CHECK` constraints of the table `$1` that are about the column `$2` alone.
@@ -22,6 +22,7 @@ SELECT quote_ident(conname), pg_get_expr(conbin, conrelid) FROM pg_constraint
 WHERE conrelid = to_regclass($1) AND contype = 'c'
   AND conkey = ARRAY(SELECT attnum FROM pg_attribute WHERE attrelid = conrelid AND attname = $2)";
 
+/// A sample of the statuses in the table that the relay does not know.
 const OTHER_STATUSES: &str = "\
 SELECT DISTINCT left(value::text, 40) FROM (
   SELECT {status} AS value FROM {table}
@@ -37,7 +38,7 @@ SELECT count(*) > count(id), count(published_at) > 0 FROM (
 const IS_UTC: &str = "\
 SELECT extract(timezone FROM now()) = 0 AND extract(timezone FROM now() + interval '6 months') = 0";
 
-/// Adds its findings. The table has passed `inspect`.
+/// Runs all checks, and adds what they find to `findings`. The table must have passed `inspect`.
 pub(super) async fn survey(
     session: &Session,
     relay: &Relay,
@@ -73,7 +74,8 @@ impl<'a> Survey<'a> {
         self.findings.add(severity, self.statements.fill(template));
     }
 
-    /// Reads rows of the table. On a large table without indexes that can take too long.
+    /// Reads rows of the table. On a large table without indexes that can take too long, which gives a
+    /// warning and no rows.
     async fn sample(&mut self, what: &str, template: &str) -> Result<Vec<Row>, DatabaseError> {
         match self.session.probe(&self.statements.fill(template), &[]).await {
             Err(error) if error.is_cancelled() => {
@@ -84,13 +86,15 @@ impl<'a> Survey<'a> {
         }
     }
 
-    /// Evaluates the constraints and the domain of the status for each status. That needs no row.
+    /// Checks that the type and the `CHECK` constraints of the status column accept each of the relay's
+    /// statuses. That needs no row.
     async fn constraints(&mut self) -> Result<(), DatabaseError> {
         let column = self.column("status");
         let table = &self.table.name;
         let parameters: [Parameter<'_>; 2] = [(table, Type::TEXT), (&column.name, Type::TEXT)];
         let rows = self.session.run(CONSTRAINTS, &parameters).await?;
         let constraints = rows.iter().map(|row| (Some(row.get::<_, String>(0)), row.get(1)));
+        // The first entry has no constraint. It tests only the cast to the column's type.
         let constraints: Vec<(Option<String>, String)> =
             [(None, "true".to_owned())].into_iter().chain(constraints).collect();
         let name = quoted(&column.name);
@@ -163,8 +167,12 @@ impl<'a> Survey<'a> {
         let others: Vec<Option<&str>> = rows.iter().map(|row| row.get(0)).collect();
         if !others.is_empty() {
             let may_be_new = default.as_ref() != Some(pending)
-                || others.iter().any(|own| own.is_none_or(|own| own.eq_ignore_ascii_case(pending)));
-            let show = |own: &Option<&str>| own.map_or("NULL".to_owned(), |own| format!("{own:?}"));
+                || others
+                    .iter()
+                    .any(|status| status.is_none_or(|status| status.eq_ignore_ascii_case(pending)));
+            let show = |status: &Option<&str>| {
+                status.map_or("NULL".to_owned(), |status| format!("{status:?}"))
+            };
             let others = others.iter().map(show).collect::<Vec<_>>().join(", ");
             self.findings.add(
                 if may_be_new { Severity::Defect } else { Severity::Warning },
@@ -201,8 +209,8 @@ impl<'a> Survey<'a> {
             if column.base_type == "timestamp with time zone" {
                 continue;
             }
-            let decides = ["locked_at", "next_at"].contains(&usual);
-            let is_defect = decides && (!is_utc || column.base_type == "date");
+            let affects_timing = ["locked_at", "next_at"].contains(&usual);
+            let is_defect = affects_timing && (!is_utc || column.base_type == "date");
             let name = quoted(&column.name);
             let table = &self.table.name;
             let kind = &column.base_type;
@@ -216,7 +224,7 @@ impl<'a> Survey<'a> {
                     "; this locks the table while it is rewritten:\nALTER TABLE {table} ALTER {name} TYPE timestamptz;"
                 );
             }
-            if decides || !is_utc {
+            if affects_timing || !is_utc {
                 self.findings
                     .add(if is_defect { Severity::Defect } else { Severity::Warning }, text);
             }

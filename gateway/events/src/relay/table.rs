@@ -20,7 +20,8 @@ pub(super) fn column_definition(usual: &str, layout: &Layout) -> String {
     definition.to_owned()
 }
 
-/// An index on some columns of the rows with some statuses, or of all rows.
+/// An index that a relay needs. It is a partial index on the rows with `statuses`, or covers all rows if
+/// that is empty.
 struct NeededIndex<'a> {
     columns: Vec<&'a str>,
     statuses: Vec<&'a str>,
@@ -46,38 +47,40 @@ impl NeededIndex<'_> {
     /// What follows the table's name in `CREATE INDEX`.
     fn sql(&self, layout: &Layout) -> String {
         let name = |name: &str| shown(name, layout);
-        let mut columns: Vec<String> = self.columns.iter().map(|own| name(own)).collect();
+        let mut columns: Vec<String> = self.columns.iter().map(|value| name(value)).collect();
         columns.dedup();
-        let statuses: Vec<String> = self.statuses.iter().map(|own| literal(own)).collect();
+        let statuses: Vec<String> = self.statuses.iter().map(|value| literal(value)).collect();
         let columns = columns.join(", ");
         let status = name(layout.column("status"));
         match statuses.as_slice() {
             [] => format!("({columns})"),
-            [one] => format!("({columns}) WHERE {status} = {one}"),
+            [only] => format!("({columns}) WHERE {status} = {only}"),
             several => format!("({columns}) WHERE {status} IN ({})", several.join(", ")),
         }
     }
 
+    /// Whether the existing `index` does the job of this one. The predicate of a partial index is only
+    /// searched as text: it must name the status column and each status, and have no `<>`.
     fn is_served_by(&self, index: &Index, layout: &Layout) -> bool {
         let status = layout.column("status");
         let mut wanted = self.columns.clone();
         wanted.dedup();
-        let own: Vec<&str> = index.columns.iter().map(String::as_str).collect();
+        let indexed: Vec<&str> = index.columns.iter().map(String::as_str).collect();
         match (&index.predicate, self.statuses.len()) {
-            (None, 0) => own.starts_with(&wanted),
-            (None, 1) => own.first() == Some(&status) && own[1..].starts_with(&wanted),
+            (None, 0) => indexed.starts_with(&wanted),
+            (None, 1) => indexed.first() == Some(&status) && indexed[1..].starts_with(&wanted),
             (None, _) | (Some(_), 0) => false,
             (Some(predicate), _) => {
-                let names = |value: &str| match value.parse::<i32>() {
+                let mentions = |value: &str| match value.parse::<i32>() {
                     Ok(_) => predicate
                         .split(|character: char| !character.is_alphanumeric())
                         .any(|word| word == value),
                     Err(_) => predicate.contains(&literal(value)),
                 };
-                own.starts_with(&wanted)
+                indexed.starts_with(&wanted)
                     && predicate.contains(status)
                     && !predicate.contains("<>")
-                    && self.statuses.iter().all(|value| names(value))
+                    && self.statuses.iter().all(|value| mentions(value))
             }
         }
     }
@@ -112,8 +115,9 @@ pub(crate) fn definition(table: &str, layout: &Layout) -> String {
 pub(super) fn missing_indexes(layout: &Layout, parts: &[TablePart]) -> Vec<String> {
     let mut statements = Vec::new();
     for needed in needed_indexes(layout) {
-        let lacks =
-            |part: &&TablePart| !part.indexes.iter().any(|own| needed.is_served_by(own, layout));
+        let lacks = |part: &&TablePart| {
+            !part.indexes.iter().any(|index| needed.is_served_by(index, layout))
+        };
         for part in parts.iter().rev().filter(lacks) {
             let how = if part.is_partitioned { "" } else { "CONCURRENTLY " };
             statements.push(format!("CREATE INDEX {how}ON {} {};", part.name, needed.sql(layout)));

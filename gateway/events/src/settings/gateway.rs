@@ -1,4 +1,5 @@
-//! The section `[gateway]`.
+//! The section `[gateway]` of the configuration of `oncegate-events`: the gateway's URL, and the credential
+//! that is sent with each event.
 
 use std::path::PathBuf;
 use std::time::SystemTime;
@@ -59,8 +60,8 @@ pub(crate) struct Gateway {
 }
 
 impl Gateway {
-    /// The credential for an event. It depends on the event and not on the clock, so that all
-    /// attempts have one scope. An event without a time counts as old.
+    /// The credential for an event. It depends on the event and not on the clock, so that all attempts have
+    /// the same scope (caller) and the gateway recognises a retry. An event without a time counts as old.
     pub(crate) fn credential_for(&self, created: Option<SystemTime>) -> Option<&HeaderValue> {
         let previous = self.previous.as_ref();
         let previous = previous.filter(|(_, until)| created.is_none_or(|created| created < *until));

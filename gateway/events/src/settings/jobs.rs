@@ -1,4 +1,5 @@
-//! Validates the settings of relays and consumers.
+//! Validates the sections `[relay.NAME]` and `[consumer.NAME]`, and combines each with the shared sections
+//! that it needs. Relays and consumers are both called *jobs*.
 
 use std::collections::BTreeSet;
 
@@ -43,8 +44,10 @@ impl<'a> Jobs<'a> {
         let relays = document.relays.value().map(|named| named.0).unwrap_or_default();
         let consumers = document.consumers.value().map(|named| named.0).unwrap_or_default();
         let mut names = BTreeSet::new();
-        let own = relays.iter().map(|(name, place, _)| (name, place));
-        for (name, place) in own.chain(consumers.iter().map(|(name, place, _)| (name, place))) {
+        let relay_names = relays.iter().map(|(name, place, _)| (name, place));
+        for (name, place) in
+            relay_names.chain(consumers.iter().map(|(name, place, _)| (name, place)))
+        {
             if let Err(rule) = check_name(name) {
                 self.report.problem(place, rule);
             }
@@ -52,27 +55,30 @@ impl<'a> Jobs<'a> {
                 self.report.problem(place, "must have a name of its own: a relay has this one");
             }
         }
-        let mut read = Vec::new();
+        let mut valid_relays = Vec::new();
         for (name, place, relay) in relays {
             let Some(relay) = relay.and_then(|relay| self.relay(name, &place, relay)) else {
                 continue;
             };
-            self.check_own_table(&relay, &read, &place);
-            read.push(relay);
+            self.check_own_table(&relay, &valid_relays, &place);
+            valid_relays.push(relay);
         }
         let consumer = |(name, place, consumer)| self.consumer(name, &place, consumer?);
         let mut consumers: Vec<Consumer> = consumers.into_iter().filter_map(consumer).collect();
+        // A consumer that writes to a relay's table must use that relay's names for columns and statuses.
         for consumer in &mut consumers {
             if let Destination::Outbox(outbox) = &mut consumer.destination
-                && let Some(relay) = read.iter().find(|relay| relay.has_table(&outbox.table))
+                && let Some(relay) =
+                    valid_relays.iter().find(|relay| relay.has_table(&outbox.table))
             {
                 *outbox.layout = relay.layout.clone();
             }
         }
-        (read, consumers)
+        (valid_relays, consumers)
     }
 
-    /// Relays on one table divide its rows among them, unless their statuses are in different columns.
+    /// Reports a relay that shares its table with an earlier relay that has another destination. Relays on
+    /// one table divide its rows among them, unless they use different status columns or pending statuses.
     fn check_own_table(&self, relay: &Relay, earlier: &[Relay], place: &Place) {
         let shares_rows = |other: &&Relay| {
             let own = &relay.layout;
@@ -82,7 +88,7 @@ impl<'a> Jobs<'a> {
                 && own.pending == theirs.pending
         };
         if let Some(other) =
-            earlier.iter().filter(shares_rows).find(|own| own.goal() != relay.goal())
+            earlier.iter().filter(shares_rows).find(|other| other.goal() != relay.goal())
         {
             let rule = format!(
                 "must have its own `table`: the relay {} takes rows from the same table, {}, and each \
@@ -172,9 +178,9 @@ impl<'a> Jobs<'a> {
     /// A row that is returned while its relay still works on it would be sent twice.
     fn check_times(&self, document: &RelayDocument, place: &Place) {
         let deadline = &document.deadline;
-        let back = &document.return_after;
-        if deadline.is_valid() && back.is_valid() && back.value <= deadline.value {
-            let place = back.place().or(deadline.place()).unwrap_or(place);
+        let return_after = &document.return_after;
+        if deadline.is_valid() && return_after.is_valid() && return_after.value <= deadline.value {
+            let place = return_after.place().or(deadline.place()).unwrap_or(place);
             self.report.problem(place, "`return_after` must be longer than `deadline`");
         }
     }

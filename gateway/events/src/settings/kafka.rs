@@ -1,4 +1,5 @@
-//! The section `[kafka]`.
+//! The section `[kafka]` of the configuration of `oncegate-events`: brokers, TLS, login and producer
+//! settings.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -92,7 +93,7 @@ pub(crate) struct Kafka {
     pub(crate) partitioner: Option<Partitioner>,
     pub(crate) compression: Compression,
     pub(crate) properties: Vec<(String, String)>,
-    /// Whether `check` fails, and not only warns, for a fault that lets a job start.
+    /// Whether `check` fails, and not only warns, for a fault with which a job could still start.
     pub(crate) is_strict: bool,
 }
 
@@ -161,7 +162,8 @@ choices! {
     Compression { "none" => None, "gzip" => Gzip, "snappy" => Snappy, "lz4" => Lz4, "zstd" => Zstd }
 }
 
-/// A URL that gets the client secret, so it is encrypted or stays on this machine.
+/// The URL of a token endpoint. It receives the client secret, so it must use HTTPS or stay on this
+/// machine.
 #[derive(Clone, Debug)]
 pub(crate) struct TokenUrl(Uri);
 
@@ -207,7 +209,7 @@ pub(super) fn kafka(document: KafkaDocument, edition: Edition, report: &Report) 
         document.username.value().zip(secret(document.password, document.password_file, report));
     let login =
         login.map(|(username, password)| Login { username, password, mechanism, token_endpoint });
-    let is_second = edition >= Edition::Second;
+    let is_edition_2 = edition >= Edition::Second;
     let brokers = document.brokers.items();
     (!brokers.is_empty()).then(|| Kafka {
         brokers,
@@ -216,10 +218,10 @@ pub(super) fn kafka(document: KafkaDocument, edition: Edition, report: &Report) 
         certificate,
         login,
         session_timeout: document.session_timeout.value,
-        partitioner: document.partitioner.value().or(is_second.then_some(Partitioner::Murmur2)),
+        partitioner: document.partitioner.value().or(is_edition_2.then_some(Partitioner::Murmur2)),
         compression: document.compression.value,
-        properties: document.properties.value().map(|own| own.0).unwrap_or_default(),
-        is_strict: is_second,
+        properties: document.properties.value().map(|properties| properties.0).unwrap_or_default(),
+        is_strict: is_edition_2,
     })
 }
 

@@ -47,7 +47,7 @@ pub(super) const ALLOWED: [&str; 36] = [
     "topic.metadata.refresh.interval.ms",
 ];
 
-/// Properties, by how they begin, for which the settings have fields.
+/// Prefixes of properties that have their own settings, each with the settings to suggest instead.
 const FIELDS: [(&str, &str); 11] = [
     ("auto.offset.reset", "`start` of the consumer"),
     ("bootstrap.servers", "`brokers`"),

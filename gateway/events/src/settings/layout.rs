@@ -85,7 +85,7 @@ impl Mapping {
             ],
             Self::Watermill => &[("id", "uuid"), ("seq", "offset"), ("headers", "metadata")],
         };
-        names.iter().find(|(usual, _)| *usual == default).map(|(_, own)| *own)
+        names.iter().find(|(usual, _)| *usual == default).map(|(_, mapped)| *mapped)
     }
 }
 
@@ -142,10 +142,11 @@ impl Layout {
             published: name(statuses.published),
             parked: name(statuses.parked),
         };
-        let all = layout.statuses();
-        if let Some(place) =
-            place.filter(|_| (1..all.len()).any(|index| all[..index].contains(&all[index])))
-        {
+        let status_names = layout.statuses();
+        if let Some(place) = place.filter(|_| {
+            (1..status_names.len())
+                .any(|index| status_names[..index].contains(&status_names[index]))
+        }) {
             report.problem(&place, "must have four different names");
         }
         layout

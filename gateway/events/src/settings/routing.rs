@@ -34,19 +34,21 @@ impl Paths {
         by_type: Field<Named<RequestPath>>,
         method: &RequestMethod,
     ) -> Self {
-        let route = |own: RequestPath| Route {
-            method: own.method.unwrap_or_else(|| method.0.clone()),
-            path: own.path,
+        let route = |request_path: RequestPath| Route {
+            method: request_path.method.unwrap_or_else(|| method.0.clone()),
+            path: request_path.path,
         };
         let by_type = by_type.value().map(|named| named.0).unwrap_or_default();
-        let by_type = by_type.into_iter().filter_map(|(name, _, own)| Some((name, route(own?))));
+        let by_type = by_type
+            .into_iter()
+            .filter_map(|(name, _, request_path)| Some((name, route(request_path?))));
         Self { default: default.value().map(route), by_type: by_type.collect() }
     }
 
     /// The route for this event type, or else the default route.
     pub(crate) fn of(&self, event_type: &str) -> Option<&Route> {
-        let own = self.by_type.iter().find(|(name, _)| name == event_type);
-        own.map(|(_, route)| route).or(self.default.as_ref())
+        let for_type = self.by_type.iter().find(|(name, _)| name == event_type);
+        for_type.map(|(_, route)| route).or(self.default.as_ref())
     }
 
     pub(crate) fn all(&self) -> impl Iterator<Item = &Route> {
@@ -144,7 +146,8 @@ pub(super) struct HeaderFields {
 }
 
 impl HeaderFields {
-    /// Reports headers that a request cannot have. `passed` is the default of `pass_headers`.
+    /// Builds the `Outgoing` settings of a job, and reports headers that a request cannot have. `passed` is
+    /// the default of `pass_headers`.
     pub(super) fn outgoing(
         self,
         (consumer, content_type): (String, HeaderValue),
@@ -188,9 +191,9 @@ impl HeaderFields {
 
 /// The fields of an event that a job's templates name.
 pub(super) fn named_fields<'a>(
-    own: Vec<&'a Template>,
+    destination_templates: Vec<&'a Template>,
     outgoing: &'a Outgoing,
 ) -> impl Iterator<Item = &'a EventField> {
     let headers = outgoing.headers.iter().map(|(_, value)| value);
-    own.into_iter().chain(headers).flat_map(Template::fields)
+    destination_templates.into_iter().chain(headers).flat_map(Template::fields)
 }

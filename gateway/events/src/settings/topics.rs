@@ -87,8 +87,8 @@ pub(crate) struct Identity {
     pub(crate) type_header: String,
     pub(crate) type_field: Option<String>,
     pub(crate) repeated_headers: RepeatedHeaders,
-    /// Whether an id in quotation marks is read as a JSON string. A table of processed events has
-    /// always taken such an id as it is, and knows it that way.
+    /// Whether an id in quotation marks is read as a JSON string. It is not for a consumer that writes to
+    /// an outbox: existing rows in its table of processed events have such ids with the quotation marks.
     pub(crate) unquotes: bool,
 }
 

@@ -1,4 +1,5 @@
-//! The validated settings.
+//! The validated settings of `oncegate-events`, as relays and consumers use them. `document.rs` describes
+//! each setting.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -55,7 +56,8 @@ impl Destination {
 pub(crate) struct OutboxTables {
     pub(crate) database: Database,
     pub(crate) table: String,
-    /// That of the relay with the same table, if the file has one.
+    /// The names of the table's columns and statuses. They are those of the relay with the same table, if
+    /// the file has one, and the defaults otherwise.
     pub(crate) layout: Box<Layout>,
     pub(crate) processed: String,
     pub(crate) forget_after: Duration,
@@ -83,12 +85,12 @@ pub(crate) struct Relay {
 }
 
 impl Relay {
-    /// Its methods and paths, or its topic, as they are configured.
+    /// Where the relay sends events: its methods and paths, or its topic, as they are configured.
     pub(crate) fn goal(&self) -> Vec<&str> {
         self.destination.templates().into_iter().map(Template::as_str).collect()
     }
 
-    /// Whether this names its table. A name without a schema is taken to be in `public`.
+    /// Whether `table` is this relay's table. A name without a schema is assumed to be in `public`.
     pub(super) fn has_table(&self, table: &str) -> bool {
         self.table.trim_start_matches("public.") == table.trim_start_matches("public.")
     }
@@ -140,10 +142,10 @@ impl Consumer {
     /// Whether this consumer may have written dead letters to this topic.
     pub(crate) fn has_dead_letters_in(&self, topic: &str) -> bool {
         match &self.dead_letters {
-            Some(own) => own == topic,
-            None => topic
-                .strip_suffix(DEAD_LETTERS_SUFFIX)
-                .is_some_and(|source| self.topics.iter().any(|own| own.matches(source))),
+            Some(configured) => configured == topic,
+            None => topic.strip_suffix(DEAD_LETTERS_SUFFIX).is_some_and(|source| {
+                self.topics.iter().any(|subscription| subscription.matches(source))
+            }),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The value types that only this program's configuration has.
+//! Value types that only the configuration of `oncegate-events` has. Each is validated when it is read.
 
 use std::str::FromStr;
 
