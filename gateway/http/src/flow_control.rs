@@ -5,7 +5,8 @@ use std::future::poll_fn;
 use bytes::Bytes;
 use h2::SendStream;
 
-/// Returns `None` if the stream has ended.
+/// Sends all of `data`, and ends the stream if `is_last`. Returns `None` if the stream was closed or reset
+/// before that.
 pub(crate) async fn send_all(
     mut data: Bytes,
     is_last: bool,

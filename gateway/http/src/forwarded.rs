@@ -9,11 +9,12 @@ pub(crate) const FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 pub(crate) const HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 pub(crate) const PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 
-/// The forwarding headers of a request. For a direct client they change only with the host, so its
-/// connection caches them.
+/// The forwarding headers of a request. For a client that connects without a proxy they change only with
+/// the host, so its connection caches them.
 #[derive(Debug)]
 pub struct ForwardedHeaders {
     pub(crate) host: Option<HeaderValue>,
+    /// The value of `X-Forwarded-For`.
     addresses: Option<HeaderValue>,
     forwarded: Option<HeaderValue>,
     proto: &'static str,

@@ -31,8 +31,8 @@ const PROXY_HEADERS: [&str; 6] = [
 /// Always removed: some upstreams would serve this path instead of the routed one.
 const PATH_OVERRIDES: [&str; 2] = ["x-original-url", "x-rewrite-url"];
 
-/// Removed from safe requests: they are not guarded, and some upstreams would run this method
-/// instead.
+/// Removed from safe requests such as GET. The gateway does not deduplicate those, and some upstreams would
+/// run this method instead.
 const METHOD_OVERRIDES: [&str; 3] =
     ["x-http-method-override", "x-http-method", "x-method-override"];
 
@@ -88,7 +88,7 @@ pub(crate) fn client_address(headers: &HeaderMap, peer: &Peer, trusted: &[IpNet]
     chain.first().copied().unwrap_or(address)
 }
 
-/// Removes every header that tells of the client's address or of a proxy, whoever wrote it.
+/// Removes every header that reveals the client's address or a proxy, whoever wrote it.
 pub(crate) fn remove_forwarding(headers: &mut HeaderMap) {
     remove_all(headers, |name| {
         [header::FORWARDED, header::VIA].contains(name)
@@ -129,17 +129,17 @@ struct ProxyClaims {
 impl ProxyClaims {
     /// The addresses from the client to `peer`, as far as trusted hops report them.
     fn trusted_chain(&self, peer: IpAddr, is_trusted: impl Fn(IpAddr) -> bool) -> Vec<IpAddr> {
-        let mut forwarded = vec![peer];
+        let mut chain = vec![peer];
         for hop in self.hops.iter().rev() {
-            if !forwarded.last().copied().is_some_and(&is_trusted) {
+            if !chain.last().copied().is_some_and(&is_trusted) {
                 break;
             }
             // The chain ends at a hidden address.
             let Some(hop) = hop else { break };
-            forwarded.push(*hop);
+            chain.push(*hop);
         }
-        forwarded.reverse();
-        forwarded
+        chain.reverse();
+        chain
     }
 
     /// Reads `X-Forwarded-*` if any of them is present, else `Forwarded`. Most proxies write the

@@ -114,8 +114,8 @@ impl InterimQueue {
         }
     }
 
-    /// Stops accepting them, and waits until the writer has taken all. Then the final response may
-    /// begin.
+    /// Stops accepting interim responses, and waits until the writer has taken all. Then the final response
+    /// may begin.
     pub(crate) async fn end(&self) {
         self.state().request = None;
         // No waker is registered: the writer runs in the same task, and `poll_take` wakes it.
@@ -126,7 +126,7 @@ impl InterimQueue {
         .await;
     }
 
-    /// Takes the bytes that the writer must send before anything else. Wakes it when there are
+    /// Takes the bytes that the writer must send before anything else. Wakes the writer when there are
     /// more.
     pub(crate) fn poll_take(&self, cx: &Context<'_>) -> Poll<BytesMut> {
         self.writer.register(cx.waker());

@@ -1,4 +1,8 @@
 //! What the gateway's own crates share. These names may change in any release.
+//!
+//! The public API of this crate takes the *released* policy types, which must stay compatible. The gateway
+//! itself uses the *product's own* types, which can gain settings. Several functions here are the
+//! counterparts of public ones for those types.
 
 use std::net::IpAddr;
 use std::pin::Pin;

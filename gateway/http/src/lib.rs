@@ -1,5 +1,6 @@
-//! HTTP on both sides of the gateway: the [`listener`] for clients, and the [`upstream`] client. It
-//! knows no keys and no records, and only its own settings of a policy.
+//! HTTP on both sides of the gateway: the [`listener`] for clients, and the [`upstream`] client. This crate
+//! knows nothing about idempotency keys or stored records. Of a policy, it reads only the settings for
+//! listeners and upstreams.
 
 mod deprecated;
 pub mod errors;

@@ -1,8 +1,8 @@
 //! Accepts and serves client connections.
 //!
-//! It uses hyper's connection builders instead of a ready-made server, for two reasons. Such
-//! servers never close a connection on which the client sends nothing, or one byte. And hyper
-//! parses request heads more leniently than a gateway may.
+//! It uses hyper's connection builders instead of a ready-made server, for two reasons. Such servers never
+//! close a connection on which the client sends nothing, or only one byte. And hyper parses request heads
+//! more leniently than a gateway may.
 //!
 //! A connection passes these modules, which `connection` puts together:
 //!

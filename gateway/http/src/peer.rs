@@ -1,4 +1,4 @@
-//! The client of a connection.
+//! What the gateway knows about the client of a connection: its address, and whether and how it uses TLS.
 
 #![allow(clippy::disallowed_types, reason = "the type of `Peer::way` is released")]
 
@@ -17,7 +17,8 @@ pub struct Peer {
     /// The subject of the verified client certificate, in the form of RFC 4514:
     /// `CN=billing,O=Example`. `None` without a certificate.
     pub subject: Option<String>,
-    /// A cache of the forwarding headers for this connection's requests. Cleared when it is parked.
+    /// A cache of the forwarding headers for this connection's requests. It is cleared when an idle
+    /// connection frees its buffers.
     pub way: Mutex<Option<Arc<ForwardedHeaders>>>,
 }
 

@@ -1,4 +1,8 @@
-//! The exported functions that take the released types of a policy. They convert them to the product's own.
+//! Public functions that take the *released* policy types: those of the published API, which must stay
+//! compatible.
+//!
+//! The gateway itself uses newer types with more settings. Each function here converts its arguments to
+//! those, and calls the implementation.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -20,8 +24,8 @@ pub fn check(upstream: &Upstream) -> Result<(), String> {
 }
 
 impl Tls {
-    /// Loads the files, and reloads them on every change until `stop` fires. An error at the start
-    /// names the bad file. An error at a reload is logged, and the old configuration stays.
+    /// Loads the files, and reloads them on every change until `stop` fires. An error at startup names the
+    /// bad file. An error at a reload is logged, and the old configuration stays.
     pub fn start(files: ListenerTls, stop: CancellationToken) -> anyhow::Result<Arc<Self>> {
         Self::follow(files.into(), stop)
     }
@@ -31,14 +35,16 @@ impl UpstreamClient {
     /// Switches to a new policy. Unchanged upstreams keep their connections. Removed upstreams lose
     /// them when their last request ends.
     pub fn adopt(&self, policy: &PolicySet) {
-        let own = routes::PolicySet::from(policy);
-        let all = policy.upstreams.values().zip(own.upstreams.values());
-        let without = all.filter(|(_, own)| !own.forwarded_headers);
+        let converted = routes::PolicySet::from(policy);
+        // The released `Upstream` has no field `forwarded_headers`. So remember which upstreams turn it
+        // off, for `own_upstream`.
+        let pairs = policy.upstreams.values().zip(converted.upstreams.values());
+        let not_forwarding = pairs.filter(|(_, upstream)| !upstream.forwarded_headers);
         let mut known = self.without_forwarding.lock();
         known.retain(|upstream| upstream.strong_count() > 0);
-        known.extend(without.map(|(upstream, _)| Arc::downgrade(upstream)));
+        known.extend(not_forwarding.map(|(upstream, _)| Arc::downgrade(upstream)));
         drop(known);
-        self.switch_to(&own);
+        self.switch_to(&converted);
     }
 
     /// Sends a request with a buffered body. When `deadline` completes, the error says whether the
@@ -67,20 +73,22 @@ impl UpstreamClient {
         self.call_stream(&self.own_upstream(upstream), parts, body, deadline).await
     }
 
-    /// Adds `forwarded_headers` from the adopted policies. A request that began before a reload must not
-    /// fall back to the default.
+    /// Converts a released upstream to the gateway's own type, and restores `forwarded_headers` from the
+    /// adopted policies. A request that began before a reload must not fall back to the default.
     fn own_upstream(&self, upstream: &Arc<Upstream>) -> Arc<definitions::Upstream> {
-        let with = |forwarded_headers| definitions::Upstream {
+        let convert_with = |forwarded_headers| definitions::Upstream {
             forwarded_headers,
             ..definitions::Upstream::from(&**upstream)
         };
         let current = self.current(&upstream.name);
-        current.filter(|current| **current == with(current.forwarded_headers)).unwrap_or_else(
-            || {
+        current
+            .filter(|current| **current == convert_with(current.forwarded_headers))
+            .unwrap_or_else(|| {
                 let known = self.without_forwarding.lock();
-                Arc::new(with(known.iter().all(|one| one.as_ptr() != Arc::as_ptr(upstream))))
-            },
-        )
+                Arc::new(convert_with(
+                    known.iter().all(|listed| listed.as_ptr() != Arc::as_ptr(upstream)),
+                ))
+            })
     }
 }
 

@@ -36,7 +36,7 @@ impl Responder {
         let mut state = self.state();
         state.interim_count += 1;
         if let Some(respond) = &mut state.respond {
-            // The final response will get the same error.
+            // An error is ignored here, because sending the final response will fail in the same way.
             let _ = respond.send_informational(head);
         }
     }

@@ -1,9 +1,10 @@
-//! The upstream client: chooses an endpoint, sends a request, and classifies failures.
+//! The upstream client: chooses an endpoint (one server of an upstream), sends a request, and classifies
+//! failures.
 //!
-//! A call has two phases. The first gets a connection. If it fails, nothing has left the gateway,
-//! so another endpoint may be tried under the same key and fence. The second sends the request,
-//! once. After that it is resent only with a [`Proof`], which `proof_of` finds. In all other cases
-//! it may have been processed.
+//! A call has two phases. The first gets a connection. If it fails, nothing has left the gateway, so
+//! another endpoint may be tried without the risk of a second execution. The second sends the request,
+//! once. After that it is resent only with a [`Proof`] that the upstream has not processed it, or that a
+//! repeat is harmless. `proof_of` finds that proof. In all other cases it may have been processed.
 //!
 //! The connection pool, and the closing of idle connections, are in `endpoint`.
 
@@ -64,7 +65,8 @@ const RETRY_BACKOFF: [Duration; 2] = [Duration::from_millis(50), Duration::from_
 pub struct UpstreamClient {
     /// An entry is used only if its settings equal those of the request's policy.
     upstreams_by_name: RwLock<BTreeMap<String, UpstreamEntry>>,
-    /// Only for the released methods, whose upstream cannot say `forwarded_headers = false`.
+    /// The upstreams with `forwarded_headers = false`. Only the methods in `released.rs` need this list,
+    /// because their type of upstream lacks that field.
     pub(crate) without_forwarding: Mutex<Vec<Weak<oncegate_policy::Upstream>>>,
     dial: Option<Dial>,
 }
@@ -140,7 +142,7 @@ impl UpstreamClient {
     fn endpoints(&self, upstream: &Arc<Upstream>) -> Result<Arc<Endpoints>, String> {
         let upstreams_by_name = self.upstreams_by_name.read();
         match upstreams_by_name.get(&upstream.name) {
-            Some((upstreams_by_name, endpoints)) if upstreams_by_name == upstream => {
+            Some((current, endpoints)) if current == upstream => {
                 return Ok(Arc::clone(endpoints));
             }
             Some(_) => return self.endpoints_of(upstream),
@@ -308,6 +310,7 @@ async fn attempt(
     outgoing: &OutgoingRequest<'_>,
     in_flight: &InFlight,
 ) -> Result<Response<ResponseBody>, CallError> {
+    // Whether the connection must be a new one instead of a pooled one.
     let mut fresh = false;
     loop {
         let connection = endpoint.connection(outgoing.client(), fresh).await;

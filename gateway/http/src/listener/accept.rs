@@ -33,7 +33,8 @@ impl<'a> Acceptor<'a> {
         Self { tcp, limiter, sheds_idle, last_failure: None }
     }
 
-    /// The next connection, with its slot. No connection is lost if this future is dropped.
+    /// The next connection, with its slot in the limit of connections. No connection is lost if this future
+    /// is dropped.
     pub(super) async fn next(&mut self) -> Option<(OwnedSemaphorePermit, (TcpStream, SocketAddr))> {
         let slot = self.slot().await?;
         loop {
@@ -44,6 +45,7 @@ impl<'a> Acceptor<'a> {
         }
     }
 
+    /// Waits for a free slot. With `sheds_idle`, it asks idle connections to close until there is one.
     async fn slot(&self) -> Option<OwnedSemaphorePermit> {
         if !self.sheds_idle {
             return self.limiter.acquire().await;
@@ -59,7 +61,8 @@ impl<'a> Acceptor<'a> {
         }
     }
 
-    /// The cause is usually temporary: no free file descriptor, or a client that has already left.
+    /// Handles a failed `accept`. The cause is usually temporary: no free file descriptor, or a client that
+    /// has already left.
     async fn recover_from(&mut self, error: &io::Error) {
         let previous = self.last_failure.replace(Instant::now());
         if previous.is_none_or(|failure| failure.elapsed() > OUTAGE_ENDS_AFTER) {

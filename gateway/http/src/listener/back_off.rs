@@ -1,7 +1,7 @@
 //! Delays the next request of a connection whose request was refused because of overload.
 //!
-//! A refusal costs CPU too. Clients that ignore `Retry-After` would get thousands a second, and take that CPU from the
-//! operations that are running.
+//! A refusal costs CPU too. Clients that ignore `Retry-After` would get thousands of refusals a second, and
+//! take that CPU from the operations that are running.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,7 +10,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// An extension of a response: one later request of its connection waits until this time has passed.
+/// A response extension. It makes one later request on the same connection wait until this duration has
+/// passed.
 #[derive(Clone, Copy, Debug)]
 pub struct BackOff(pub Duration);
 
@@ -18,8 +19,9 @@ pub struct BackOff(pub Duration);
 /// as were refused. The limit of its streams bounds the list.
 #[derive(Debug, Default)]
 pub(super) struct Delays {
-    /// Spares the usual request the lock.
+    /// Whether `ends` has entries. It lets most requests skip the lock.
     has_any: AtomicBool,
+    /// When each delay ends.
     ends: Mutex<VecDeque<Instant>>,
 }
 

@@ -43,11 +43,11 @@ const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const HYPER_HEADERS_MAX: usize = 100;
 /// The most body bytes in one read. The cost of a large body is mostly the number of reads.
 const READ_BUFFER_MAX: usize = 128 << 10;
-/// How long an HTTP/1 connection is idle before it is parked. Most clients send their next request
-/// sooner, or much later.
+/// How long an HTTP/1 connection is idle before it is *parked*: hyper's state and buffers are freed until
+/// the client sends again. Most clients send their next request sooner, or much later.
 const PARK_AFTER: Duration = Duration::from_millis(50);
-/// The factor and the upper limit by which that delay grows each time. For a client that sends now
-/// and then, rebuilding hyper's state for each request costs more than parking saves.
+/// The factor and the upper limit by which that delay grows each time that the connection is parked. For a
+/// client that sends now and then, rebuilding hyper's state for each request costs more than parking saves.
 const PARK_BACKOFF: (u32, Duration) = (8, Duration::from_secs(3));
 
 /// Why a connection ended before its first request.
@@ -169,11 +169,11 @@ impl Server {
         observer: Option<Arc<dyn RefusalObserver>>,
     ) -> Result<AcceptedStream, Rejection> {
         let detecting = detect_protocol(&mut stream, negotiated);
-        let (protocol, first) =
+        let (protocol, first_bytes) =
             self.with_deadline(self.limits.first_byte, "first-byte", detecting).await?;
         let network = client_network(peer.address.ip());
         let pressure = Pressure::new(&permit, network, self.limits.connections_per_address);
-        let stream = Box::new(ClientStream::new(stream, first, self.limits.write, permit));
+        let stream = Box::new(ClientStream::new(stream, first_bytes, self.limits.write, permit));
         let client = ClientConnection {
             server: Arc::clone(self),
             observer,
@@ -268,18 +268,18 @@ async fn detect_protocol(
     stream: &mut (impl AsyncRead + Unpin),
     negotiated: Option<ClientProtocol>,
 ) -> io::Result<(ClientProtocol, Bytes)> {
-    let mut first = BytesMut::with_capacity(HTTP2_PREFACE.len());
+    let mut first_bytes = BytesMut::with_capacity(HTTP2_PREFACE.len());
     loop {
-        if stream.read_buf(&mut first).await? == 0 {
+        if stream.read_buf(&mut first_bytes).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        let is_preface = first.starts_with(HTTP2_PREFACE);
+        let is_preface = first_bytes.starts_with(HTTP2_PREFACE);
         if is_preface
-            || !HTTP2_PREFACE.starts_with(&first)
+            || !HTTP2_PREFACE.starts_with(&first_bytes)
             || negotiated == Some(ClientProtocol::Http1)
         {
             let detected = if is_preface { ClientProtocol::Http2 } else { ClientProtocol::Http1 };
-            return Ok((negotiated.unwrap_or(detected), first.freeze()));
+            return Ok((negotiated.unwrap_or(detected), first_bytes.freeze()));
         }
     }
 }

@@ -164,6 +164,7 @@ async fn send_body(body: TrackedBody, stream: &mut SendStream<Bytes>, write_time
             Poll::Ready(_) => Poll::Ready(None),
             Poll::Pending => body.as_mut().poll_frame(cx).map(Some),
         });
+        // `None` means that the client has reset the stream, and `Some(None)` that the body has ended.
         let sent = match next.await {
             None => return,
             Some(None) => return drop(stream.send_data(Bytes::new(), true)),

@@ -7,6 +7,9 @@
 //! [`ClientConnection::next_idle_check`] applies the setting `idle_timeout` for both. Both also
 //! close early if the listener sheds them, because it is short of open files. Idle
 //! connections to upstreams are closed in `upstream/endpoint.rs`.
+//!
+//! To *park* a connection is to free hyper's state and buffers, and keep only the stream. To *shed* one is
+//! to close it to make room for a new client.
 
 use std::future::{Future, poll_fn};
 use std::pin::{Pin, pin};
@@ -19,7 +22,8 @@ use super::server::Server;
 use super::service::{ClientConnection, ClientProtocol};
 use super::state::{BUSY_RECHECK, ConnectionState};
 
-/// The idle timeout, at most, while `Pressure` is high: new clients need the permits.
+/// The idle timeout, at most, while the listener is near a limit of connections (see `Pressure`), because
+/// new clients need the room.
 pub(super) const IDLE_TIMEOUT_UNDER_PRESSURE: Duration = Duration::from_secs(60);
 /// How long an HTTP/2 connection is idle before a listener that is short of open files may shed it.
 pub(super) const SHED_HTTP2_AFTER: Duration = Duration::from_secs(1);
@@ -103,7 +107,8 @@ impl Server {
         let is_http2 = *protocol == ClientProtocol::Http2;
         let mut stopping = false;
         let mut closing = false;
-        // Only then does it wait to be shed, because each poll of that future takes a shared lock.
+        // Only a connection that was idle at the last check waits to be shed, because each poll of that
+        // future takes a shared lock.
         let mut was_idle = false;
         loop {
             let event = tokio::select! {

@@ -1,4 +1,7 @@
 //! Limits the number of open connections: in total, and per client network.
+//!
+//! A *client network* is an IPv4 address or an IPv6 /64. The listener takes a *slot* of the total limit
+//! before it accepts a connection, and then turns the slot into a `ConnectionPermit`.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -95,11 +98,11 @@ impl Pressure {
 
     /// Whether three quarters of either limit are used: the total, or this network's.
     pub(super) fn is_high(&self) -> bool {
-        let is_most = |taken: usize, of: usize| taken >= of - of / 4;
+        let is_nearly_full = |taken: usize, limit: usize| taken >= limit - limit / 4;
         let taken = self.limiter.total - self.limiter.free.available_permits();
         let per_network = self.limiter.per_network.lock();
         let in_network = per_network.get(&self.network).copied().unwrap_or_default();
-        is_most(taken, self.limiter.total) || is_most(in_network, self.limit)
+        is_nearly_full(taken, self.limiter.total) || is_nearly_full(in_network, self.limit)
     }
 }
 

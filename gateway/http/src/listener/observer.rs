@@ -6,7 +6,8 @@ use http::Request;
 use super::refusal::Refusal;
 use crate::peer::Peer;
 
-/// It is called on the serving threads, so it must not block.
+/// Is told about refused requests and connections. It is called on the serving threads, so it must not
+/// block.
 pub trait RefusalObserver: Send + Sync {
     /// A request was refused for its head. `request` is `None` if the head was not parsed.
     fn head_refused(&self, refusal: Refusal, peer: &Peer, request: Option<&Request<Body>>);

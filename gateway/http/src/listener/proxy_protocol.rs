@@ -6,9 +6,10 @@ use std::net::SocketAddr;
 use ppp::{HeaderResult, v1, v2};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-/// Including CR and LF.
+/// The longest header of version 1, including CR and LF.
 const V1_LINE_MAX: usize = 107;
-/// After the first 16 bytes. Enough for addresses and a few TLVs.
+/// The most bytes of a version 2 header after its first 16. That is enough for addresses and a few TLVs
+/// (optional fields).
 const V2_PAYLOAD_MAX: usize = 2048;
 
 /// Reads the header and nothing after it. Returns the client's address, or `None` for the load
@@ -16,6 +17,7 @@ const V2_PAYLOAD_MAX: usize = 2048;
 pub(super) async fn header(
     stream: &mut (impl AsyncRead + Unpin),
 ) -> io::Result<Option<SocketAddr>> {
+    // The signature of version 2 has 12 bytes, and every header of version 1 is longer.
     let mut header = vec![0; 12];
     stream.read_exact(&mut header).await?;
     if header == v2::PROTOCOL_PREFIX {

@@ -51,15 +51,16 @@ impl ClientConnection {
             return self.refusal_response(refusal).map(|body| TrackedBody::new(body, guard));
         }
         let version = request.version();
-        let upgrade =
+        let wants_upgrade =
             version == Version::HTTP_11 && request.headers().contains_key(header::UPGRADE);
         if version == Version::HTTP_11 {
             request.extensions_mut().insert(self.state.interims.begin(number));
         }
-        let body = match self.protocol {
+        let body_progress = match self.protocol {
             ClientProtocol::Http1 => expect_continue::observe(&mut request).await,
             ClientProtocol::Http2 => BodyProgress::UNTRACKED,
         };
+        // If the client cancels the request, this future is dropped, and the guard counts a reset.
         let mut reset_guard = ResetGuard(Some(self));
         self.state.set_response_pending(true);
         if let Some(end) = self.state.delays.take() {
@@ -73,7 +74,7 @@ impl ClientConnection {
         self.state.set_response_pending(false);
         reset_guard.0 = None;
         let upgraded = response.status() == StatusCode::SWITCHING_PROTOCOLS;
-        if upgrade {
+        if wants_upgrade {
             self.state.resolve_upgrade(upgraded);
         }
         if response.status().is_server_error()
@@ -83,7 +84,8 @@ impl ClientConnection {
             response = self.refusal_response(refusal);
         }
         let must_close = self.protocol == ClientProtocol::Http1
-            && (body.is_unfinished() || response.extensions().get::<LastAnswer>().is_some());
+            && (body_progress.is_unfinished()
+                || response.extensions().get::<LastAnswer>().is_some());
         let is_last = number >= self.server.limits.requests || self.server.closing.is_cancelled();
         if !upgraded && (must_close || is_last || version == Version::HTTP_10) {
             self.close_after(&mut response);

@@ -1,5 +1,8 @@
 //! The state that the parts of one client connection share. The stream knows what has arrived. The
 //! service knows which requests are running and which have a response.
+//!
+//! An idle HTTP/1 connection is *parked*: hyper's state and buffers are freed, and the stream waits here
+//! until the client sends again.
 
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -42,6 +45,7 @@ pub(super) struct ConnectionState {
     body_error: OnceLock<Refusal>,
     /// The outcome of an upgrade request: `PENDING`, `DECLINED` or `UPGRADED`.
     upgrade: AtomicU8,
+    /// Wakes the reading stream when a request ends, or when an upgrade request has its response.
     reader: AtomicWaker,
     pub(super) interims: Arc<InterimQueue>,
     pub(super) delays: Delays,

@@ -4,8 +4,13 @@
 //! A refused head is replaced by a placeholder, to which the service responds with the refusal. So
 //! earlier requests get their responses first, in order, and hyper closes the connection as usual.
 //!
-//! The stream also does what hyper cannot: it writes interim responses, probes half-closed clients,
-//! lingers on close, and parks idle connections by reporting EOF.
+//! The stream also does what hyper cannot:
+//!
+//! - It writes interim responses (1xx).
+//! - It tests whether a client that has sent FIN is still there (`half_closed.rs`).
+//! - Before it closes, it reads and discards what the client still sends (`linger.rs`).
+//! - It *parks* an idle connection: it reports EOF, so that hyper frees its buffers, and keeps the socket
+//!   open.
 
 use std::future::Future;
 use std::io;
@@ -267,6 +272,7 @@ impl StrictStream {
 
     /// Writes the interim responses. Nothing else may be written until they are complete.
     fn poll_interim(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        // An interim response also begins with `H`, so the byte that was sent early counts as its first.
         if self.first_byte_sent && !self.interim.is_empty() {
             self.interim.advance(FIRST_BYTE.len());
             self.first_byte_sent = false;
@@ -291,7 +297,7 @@ impl StrictStream {
         Poll::Ready(Ok(()))
     }
 
-    /// Prepares a write of hyper. Returns how many of its bytes have been sent early.
+    /// Call this before each write by hyper. Returns how many of its bytes have been sent early.
     fn poll_start_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         ready!(self.poll_interim(cx))?;
         self.is_flushed = false;

@@ -1,7 +1,7 @@
 //! TLS 1.2 and 1.3 for the listener, without early data. Certificates are reloaded when their files
 //! change. Open connections keep the old one.
 //!
-//! The files are polled. A watch would miss two reasons to try again: a corrected permission, and a
+//! The files are polled. A file watcher would miss two reasons to try again: a corrected permission, and a
 //! certificate whose validity begins later.
 
 mod certificate;
@@ -77,7 +77,7 @@ impl Tls {
     async fn poll(
         self: Arc<Self>,
         settings: Arc<TlsSettings>,
-        mut known: Snapshot,
+        mut previous: Snapshot,
         mut inventory: Inventory,
     ) -> Option<()> {
         let mut pause = POLL_INTERVAL;
@@ -85,8 +85,8 @@ impl Tls {
             sleep(pause).await;
             let reading = Arc::clone(&settings);
             let snapshot = spawn_blocking(move || Snapshot::read(&reading)).await.ok()?;
-            if snapshot != known {
-                (known, pause) = (snapshot, QUIET_TIME);
+            if snapshot != previous {
+                (previous, pause) = (snapshot, QUIET_TIME);
                 continue;
             }
             pause = POLL_INTERVAL;
@@ -137,7 +137,7 @@ fn client_verifier(
 
 /// The subject of the verified client certificate, if there is one.
 pub(super) fn subject(connection: &ServerConnection) -> Option<String> {
-    let shown = connection.peer_certificates()?.first()?;
-    let certificate = x509_cert::Certificate::from_der(shown).ok()?;
+    let presented = connection.peer_certificates()?.first()?;
+    let certificate = x509_cert::Certificate::from_der(presented).ok()?;
     Some(certificate.tbs_certificate().subject().to_string())
 }

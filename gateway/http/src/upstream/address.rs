@@ -36,23 +36,24 @@ impl Address {
         let mut request = Request::new(());
         *request.method_mut() = parts.method.clone();
         *request.headers_mut() = parts.headers.clone();
-        // Here, because every request passes: also probes and preflights.
+        // This is done here because every request to an upstream passes here, including probes and
+        // preflights.
         if !self.forwarded_headers {
             remove_forwarding(request.headers_mut());
             request.headers_mut().remove(header::HOST);
         }
-        let client = parts.extensions.get::<Interim>().cloned();
+        let interim_sender = parts.extensions.get::<Interim>().cloned();
         let path = parts.uri.path_and_query().cloned();
         let path = path.unwrap_or_else(|| PathAndQuery::from_static("/"));
-        let named = self.host.as_ref().or_else(|| request.headers().get(header::HOST));
-        let host = named.unwrap_or(&self.default_host).clone();
+        let chosen_host = self.host.as_ref().or_else(|| request.headers().get(header::HOST));
+        let host = chosen_host.unwrap_or(&self.default_host).clone();
         match self.protocol {
             Protocol::Http1 => {
                 *request.uri_mut() = Uri::from(path);
                 request.headers_mut().insert(header::HOST, host);
-                if let Some(client) = client {
+                if let Some(interim_sender) = interim_sender {
                     hyper::ext::on_informational(&mut request, move |interim| {
-                        client.send(interim.status(), interim.headers());
+                        interim_sender.send(interim.status(), interim.headers());
                     });
                 }
             }
@@ -63,8 +64,8 @@ impl Address {
                 *request.uri_mut() = uri.build()?;
                 *request.version_mut() = Version::HTTP_2;
                 request.headers_mut().remove(header::HOST);
-                if let Some(client) = client {
-                    request.extensions_mut().insert(client);
+                if let Some(interim_sender) = interim_sender {
+                    request.extensions_mut().insert(interim_sender);
                 }
             }
         }

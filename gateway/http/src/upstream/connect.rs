@@ -78,8 +78,8 @@ impl ConnectError {
 
     fn of(error: &(dyn std::error::Error + 'static)) -> Self {
         let io_errors = || {
-            let all = std::iter::once(error).chain(sources(error));
-            all.filter_map(|source| source.downcast_ref::<io::Error>())
+            let errors = std::iter::once(error).chain(sources(error));
+            errors.filter_map(|source| source.downcast_ref::<io::Error>())
         };
         let is_refused =
             |error: &io::Error| error.get_ref().is_some_and(|inner| inner.is::<NotAllowed>());

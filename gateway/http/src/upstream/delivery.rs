@@ -54,6 +54,7 @@ pub(super) struct Delivery {
     is_broken: AtomicBool,
     /// Whether the upstream's EOF was read, of TCP or of TLS.
     has_ended: AtomicBool,
+    /// How many requests have a `Watch`, and so may still need a proof.
     watches: AtomicUsize,
     /// The socket, if the connection ended while a request was watched.
     closed: SetOnce<ClosedSocket>,

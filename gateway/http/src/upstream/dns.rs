@@ -10,7 +10,7 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
-/// For one endpoint, so that a name that hangs leaves room for others.
+/// The most concurrent lookups for one endpoint, so that a name that hangs leaves room for others.
 const ENDPOINT_LOOKUPS_MAX: usize = 64;
 /// Half of the blocking threads of one tokio runtime.
 const PROCESS_LOOKUPS_MAX: usize = 256;
@@ -37,7 +37,7 @@ impl Lookups {
     ) -> io::Result<T> {
         let permits = (Arc::clone(&self.0).acquire_owned().await, PROCESS_LOOKUPS.acquire().await);
         let running = spawn_blocking(move || {
-            // The thread keeps them, also when its caller has timed out.
+            // The thread holds the permits until the lookup ends, even if its caller has timed out.
             let _permits = permits;
             lookup()
         });

@@ -1,4 +1,5 @@
-//! One endpoint: its connection pool and its limit of concurrent requests.
+//! One *endpoint*, a single server of an upstream: its connection pool and its limit of concurrent
+//! requests.
 //!
 //! Getting a connection is separate from sending, so a failure there means that nothing has left
 //! the gateway.
@@ -91,6 +92,8 @@ struct Usage {
 }
 
 impl Connection {
+    /// The number of requests that use this connection. Each holds a clone of `usage`, and so does the
+    /// pool.
     fn requests(&self) -> usize {
         Arc::strong_count(&self.usage) - 1
     }
@@ -234,6 +237,7 @@ impl Endpoint {
             Protocol::Http1 => None,
             Protocol::Http2 => Some(self.connecting.lock().await),
         };
+        // Another request may have opened an HTTP/2 connection while this one waited for the lock.
         if let Some(pooled) = self.check_out(client, fresh || self.protocol == Protocol::Http1) {
             return Ok(self.checked_out(pooled, permit, true));
         }
@@ -293,9 +297,9 @@ impl Endpoint {
             self.requests() + pool.connections.len() > self.max_requests
                 || socket_limit::is_reached()
         };
-        let own =
+        let authenticated =
             pool.has_owned.then(|| find_usable(&|pooled| pooled.belongs_to(client))).flatten();
-        let index = own
+        let index = authenticated
             .or_else(|| find_usable(&|pooled| pooled.runtime == this_runtime))
             .or_else(|| find_usable(&|_| true).filter(|_| is_full()))?;
         let pooled = pool.connections.get_mut(index)?;
@@ -395,9 +399,9 @@ impl CheckedOut {
         }
     }
 
-    /// Reserves an authenticated connection for this client, because the upstream takes every later
-    /// request on it for the same user. Retires the connection instead if it is HTTP/2, or if the
-    /// client is not known to have its own connection to the gateway.
+    /// Reserves an authenticated connection for this client, because the upstream attributes every later
+    /// request on it to the same user. Retires the connection instead if it is HTTP/2, or if the client is
+    /// not known to have its own connection to the gateway.
     fn bind_to(&mut self, client: Option<&Arc<Peer>>) {
         match client.filter(|_| self.endpoint.protocol == Protocol::Http1) {
             Some(client) => self.connection.owner = Some(Arc::downgrade(client)),

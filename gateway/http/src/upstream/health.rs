@@ -1,4 +1,5 @@
-//! Active health checks of endpoints.
+//! Active health checks: a background task regularly sends a request to each endpoint (server) of an
+//! upstream, and marks the endpoint as healthy or unhealthy.
 
 use std::sync::Arc;
 
@@ -19,12 +20,13 @@ const CHECKS_TO_CHANGE: usize = 2;
 pub(super) fn start_checks(endpoint: &Arc<Endpoint>, check: HealthCheck) {
     let endpoint = Arc::downgrade(endpoint);
     tokio::spawn(async move {
+        // Consecutive results that disagree with the endpoint's current health.
         let mut contradictions = 0;
         loop {
             let Some(endpoint) = endpoint.upgrade() else { return };
             let result = timeout(check.timeout, check_once(&endpoint, &check.path)).await;
             let result = result.unwrap_or_else(|_elapsed| Err("no response in time".to_owned()));
-            // A check that may have found no free file says nothing about the endpoint.
+            // At the gateway's own limit of sockets, a failed check says nothing about the endpoint.
             if result.is_err() && socket_limit::is_reached() {
                 drop(endpoint);
                 sleep(check.interval).await;

@@ -5,6 +5,9 @@
 //! does the check. If it is polled after the lease's end, it fails, hyper drops the connection, and
 //! nothing has been sent. hyper does not poll an empty body, and over HTTP/2 the head may leave
 //! before the body. Those requests are checked when they get their connection.
+//!
+//! A *lease* is the time for which this gateway holds a request's idempotency key. After its end, another
+//! attempt may get the key, so sending late could execute the operation twice.
 
 use std::fmt;
 use std::panic::{RefUnwindSafe, UnwindSafe};
@@ -22,7 +25,7 @@ use tokio::time::Instant;
 #[derive(Clone, Debug)]
 pub struct LeaseEnd(Arc<Mutex<Instant>>);
 
-// Part of the released API. The locks of `parking_lot` do not imply them.
+// The released API promises these traits. The locks of `parking_lot` do not implement them.
 impl UnwindSafe for LeaseEnd {}
 impl RefUnwindSafe for LeaseEnd {}
 

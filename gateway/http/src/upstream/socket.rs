@@ -1,10 +1,10 @@
-//! The socket of an upstream connection. It counts written bytes, and lets an early response
-//! through.
+//! The socket of an upstream connection. It counts written bytes for `delivery.rs`, and keeps a response
+//! readable that arrives before the upload has finished.
 //!
-//! A server may refuse an upload after its head, respond, and close. Writes then fail, but the
-//! response can still be read. hyper and h2 abandon a connection at the first write error, so they
-//! are not given it. Writes are discarded until reading has ended, which shows how the exchange
-//! ended. A connection that has discarded bytes is never reused.
+//! A server may refuse an upload after its head, respond, and close. Writes then fail, but the response can
+//! still be read. hyper and h2 abandon a connection at the first write error, so that error is hidden from
+//! them. Writes are discarded until reading has ended, which shows how the exchange ended. A connection
+//! that has discarded bytes is never reused.
 
 use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};
@@ -19,7 +19,8 @@ use super::socket_limit::SocketPermit;
 use super::status_line::normalize;
 
 /// The most bytes of one read. hyper doubles a connection's buffer whenever a read fills it, up to 408 KiB,
-/// and keeps it while the connection is idle. Its own setting would also limit the size of a head.
+/// and keeps it while the connection is idle. hyper's own setting for this would also limit the size of a
+/// head.
 const READ_MAX: usize = (64 << 10) - 1;
 
 pub(super) struct Socket {

@@ -5,7 +5,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Like the limit of open files, it belongs to the process.
+/// This is global, because the limit of open files also applies to the whole process.
 static LIMIT: AtomicUsize = AtomicUsize::new(usize::MAX);
 static OPEN: AtomicUsize = AtomicUsize::new(0);
 

@@ -30,16 +30,16 @@ pub(in crate::listener) fn refusal<B>(
         return Some(Refusal::TargetTooLong(limits.target));
     }
     // HTTP/1.1 has all cookies in one line (RFC 9113, 8.2.3).
-    let joined = headers.get_all(header::COOKIE).iter().count().saturating_sub(1);
-    if headers.len() - joined > limits.lines {
+    let extra_cookies = headers.get_all(header::COOKIE).iter().count().saturating_sub(1);
+    if headers.len() - extra_cookies > limits.lines {
         return Some(Refusal::HeadTooLarge(HeadLimit::Lines(limits.lines)));
     }
     let line = |name: &str, value: usize| name.len() + value + LINE_OVERHEAD;
     let host = uri.authority().map_or(0, |host| line("host", host.as_str().len()));
     let lines: usize = headers.iter().map(|(name, value)| line(name.as_str(), value.len())).sum();
-    let lines = lines - joined * (line("cookie", 0) - "; ".len());
-    let first = request.method().as_str().len() + target + "  HTTP/1.1\r\n".len();
-    let bytes = first + host + lines + "\r\n".len();
+    let lines = lines - extra_cookies * (line("cookie", 0) - "; ".len());
+    let request_line = request.method().as_str().len() + target + "  HTTP/1.1\r\n".len();
+    let bytes = request_line + host + lines + "\r\n".len();
     (bytes > limits.bytes).then_some(Refusal::HeadTooLarge(HeadLimit::Bytes(limits.bytes)))
 }
 

@@ -126,7 +126,7 @@ impl UnreadBody {
     }
 }
 
-/// Reads and discards, within the linger timeouts. After that h2 resets the stream with NO_ERROR.
+/// Reads and discards, within the timeouts of `linger.rs`. After that h2 resets the stream with NO_ERROR.
 async fn drain(mut stream: RecvStream) {
     let draining = async {
         while let Ok(Some(Ok(data))) =

@@ -10,6 +10,7 @@ const EXTENSIONS_MAX: usize = 4 << 10;
 const TRAILERS_MAX: usize = 8 << 10;
 const TRAILER_LINES_MAX: usize = 64;
 
+/// The state machine for one body. `extensions` and `trailers` count bytes.
 #[derive(Debug, Default)]
 pub(super) struct Chunks {
     position: Position,
@@ -18,6 +19,7 @@ pub(super) struct Chunks {
     trailer_lines: usize,
 }
 
+/// Where in the body the next byte is. `Blank`, `Extension` and `SizeEnd` carry the size of the chunk.
 #[derive(Clone, Copy, Debug)]
 enum Position {
     /// In the chunk size: the number of digits so far, and their value.

@@ -1,4 +1,5 @@
-//! Validates a request head, each line as soon as it is complete.
+//! Validates an HTTP/1 request head (the request line and the headers), each line as soon as it is
+//! complete. It also finds out how the body is framed.
 
 use memchr::memchr;
 
@@ -77,6 +78,7 @@ impl Head {
 
     /// Refuses other protocols and overlong targets without waiting for the end of the line.
     fn check_start(&self, bytes: &[u8], limits: &HeadLimits) -> Result<(), Refusal> {
+        // The bytes allowed in the request line besides the target.
         const METHOD_AND_VERSION: usize = 48;
         let line = &bytes[self.line..];
         let is_invalid = |first: &u8| !is_token(&[*first]) && *first != b'\r' && *first != b'\n';

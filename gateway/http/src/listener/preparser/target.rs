@@ -24,15 +24,15 @@ pub(super) fn check(target: &[u8]) -> Result<(), Refusal> {
 /// UTF-8 in a query, and other servers accept them.
 pub(in crate::listener) fn escape_target(head: &[u8]) -> Option<Vec<u8>> {
     // A head may begin with an empty line.
-    let start = head.iter().position(|byte| !byte.is_ascii_whitespace())?;
-    let end = start + memchr(b'\n', &head[start..])?;
-    let line = &head[start..end];
+    let line_start = head.iter().position(|byte| !byte.is_ascii_whitespace())?;
+    let line_end = line_start + memchr(b'\n', &head[line_start..])?;
+    let line = &head[line_start..line_end];
     if memchr3(b'"', b'<', b'>', line).is_none() && memchr(b'`', line).is_none() && line.is_ascii()
     {
         return None;
     }
-    let target = start + memchr(b' ', line)? + 1;
-    let length = memchr(b' ', &head[target..end])?;
+    let target = line_start + memchr(b' ', line)? + 1;
+    let length = memchr(b' ', &head[target..line_end])?;
     let (method, rest) = head.split_at(target);
     let (target, rest) = rest.split_at(length);
     let escaped = percent_encode(target);

@@ -1,4 +1,5 @@
-//! One certificate of the gateway with its key, and what it says about names and validity.
+//! Parses one TLS certificate of the listener with its private key, and reads its names and its period of
+//! validity.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -19,7 +20,8 @@ pub(super) struct Certificate {
     pub(super) key: Arc<CertifiedKey>,
     /// Its DNS names in lower case, and its addresses.
     pub(super) names: Vec<String>,
-    /// The first and the last moment. `None` if only the more lenient parser of rustls accepts the certificate.
+    /// The start and the end of its validity. `None` if only the more lenient parser of rustls accepts the
+    /// certificate.
     pub(super) validity: Option<(SystemTime, SystemTime)>,
 }
 
@@ -50,7 +52,8 @@ impl Certificate {
         self.validity.is_none_or(|(first, last)| (first..=last).contains(&now))
     }
 
-    /// Why clients refuse it now. The text follows "the certificate".
+    /// Why clients would refuse it at `now`; `None` if it is valid. The text completes a sentence that
+    /// begins with "the certificate".
     pub(super) fn invalidity(&self, now: SystemTime) -> Option<String> {
         let (first, last) = self.validity.filter(|_| !self.is_valid_at(now))?;
         Some(match now < first {

@@ -1,6 +1,7 @@
-//! Tries the files of `[tls]` for `oncegate check`.
+//! Validates the certificate and key files of the section `[tls]`, for `oncegate check`.
 //!
-//! A pipeline often has no private keys, or only placeholders. So a certificate is judged only if its key is there.
+//! A CI pipeline often has no private keys, or only placeholders. So a certificate is checked only if its
+//! key is present.
 
 use std::time::SystemTime;
 
@@ -15,13 +16,13 @@ use super::inventory::{Inventory, roots_in};
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct TlsFindings {
-    /// What this machine lacks, and the gateway's machine may have.
+    /// Files that cannot be read here, or that hold no key. The gateway's machine may have them.
     pub missing: Vec<String>,
     /// What the gateway or its clients would refuse.
     pub unusable: Vec<String>,
 }
 
-/// Fails if nothing is missing, and a gateway would still not start.
+/// Returns the findings. It fails only if no file is missing, and a gateway would still not start.
 pub fn check_tls(settings: &TlsSettings) -> anyhow::Result<TlsFindings> {
     let snapshot = Snapshot::read(settings);
     let now = SystemTime::now();
@@ -50,7 +51,8 @@ pub fn check_tls(settings: &TlsSettings) -> anyhow::Result<TlsFindings> {
         }
     }
     if findings.missing.is_empty() {
-        // The inventory's log lines are about a running gateway.
+        // Load the files as a gateway does at startup. Its log lines would mislead here, so they are
+        // suppressed.
         with_default(NoSubscriber::new(), || Inventory::first(settings, &snapshot, now))?;
     }
     Ok(findings)

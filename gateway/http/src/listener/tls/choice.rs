@@ -13,7 +13,7 @@ use super::certificate::Certificate;
 pub(super) struct Choice {
     /// For a client that asks for no name, or for an unknown one.
     default: Option<Arc<Certificate>>,
-    /// Wildcards are listed as the certificate has them.
+    /// The certificates for each name. A wildcard name is stored literally, such as `*.example.com`.
     by_name: HashMap<String, Vec<Arc<Certificate>>>,
 }
 
@@ -29,17 +29,20 @@ impl Choice {
         Self { default: certificates.into_iter().next(), by_name }
     }
 
+    /// The best certificate for `name`. In order of priority: the client supports its kind of key, it is
+    /// valid now, it has the exact name instead of a wildcard, and it expires last.
     fn for_name(&self, name: &str, hello: &ClientHello<'_>) -> Option<&Arc<Certificate>> {
         let name = name.trim_end_matches('.').to_ascii_lowercase();
         let now = SystemTime::now();
         // A wildcard stands for exactly one label (RFC 9525, 6.3).
         let wildcard = name.split_once('.').map(|(_, parent)| format!("*.{parent}"));
-        let named =
+        let candidates =
             [(Some(name), true), (wildcard, false)].into_iter().flat_map(|(name, is_exact)| {
-                let all = name.and_then(|name| self.by_name.get(&name)).into_iter().flatten();
-                all.map(move |certificate| (certificate, is_exact))
+                let certificates =
+                    name.and_then(|name| self.by_name.get(&name)).into_iter().flatten();
+                certificates.map(move |certificate| (certificate, is_exact))
             });
-        let best = named.max_by_key(|(certificate, is_exact)| {
+        let best = candidates.max_by_key(|(certificate, is_exact)| {
             let can_sign = certificate.key.key.choose_scheme(hello.signature_schemes()).is_some();
             let end = certificate.validity.map(|(_, last)| last);
             (can_sign, certificate.is_valid_at(now), *is_exact, end)

@@ -1,4 +1,5 @@
-//! Finds and reads the files of `[tls]`.
+//! Finds and reads the certificate and key files that the section `[tls]` names. The listener compares
+//! successive `Snapshot`s of them to notice a renewal.
 
 use std::path::{Path, PathBuf};
 
@@ -19,7 +20,7 @@ pub(super) struct Snapshot {
     pub(super) client_ca: Option<File>,
 }
 
-/// `tls.directory`.
+/// The content of `tls.directory`, which has one subdirectory for each certificate.
 #[derive(PartialEq, Eq)]
 pub(super) struct Listing {
     pub(super) path: PathBuf,
@@ -27,6 +28,7 @@ pub(super) struct Listing {
     pub(super) pairs: Result<Vec<Pair>, String>,
 }
 
+/// The files of one certificate and its private key.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Pair {
     /// What stays the same across renewals: the subdirectory, or the file of `tls.certificate`.
@@ -68,31 +70,31 @@ impl File {
 
 fn list(directory: &Path) -> Result<Vec<Pair>, String> {
     let unreadable = |error| format!("{} cannot be read: {error}", directory.display());
-    let mut places = Vec::new();
+    let mut subdirectories = Vec::new();
     for entry in std::fs::read_dir(directory).map_err(unreadable)? {
         let entry = entry.map_err(unreadable)?;
         // Kubernetes keeps the versions of a volume in hidden directories.
         if !entry.file_name().as_encoded_bytes().starts_with(b".") && entry.path().is_dir() {
-            places.push(entry.path());
+            subdirectories.push(entry.path());
         }
-        if places.len() > CERTIFICATES_MAX {
+        if subdirectories.len() > CERTIFICATES_MAX {
             let shown = directory.display();
             return Err(format!("{shown} has more than {CERTIFICATES_MAX} subdirectories"));
         }
     }
-    if places.is_empty() {
+    if subdirectories.is_empty() {
         return Err(format!(
             "{} has no subdirectory. Give each certificate one, with fullchain.pem and privkey.pem, or with \
              tls.crt and tls.key",
             directory.display()
         ));
     }
-    places.sort();
+    subdirectories.sort();
     let pair = |place: PathBuf| {
         let found = LAYOUTS.iter().find(|[certificate, _]| place.join(certificate).exists());
         let [certificate, key] =
             found.unwrap_or(&LAYOUTS[0]).map(|name| File::read(place.join(name)));
         Pair { place, certificate, key }
     };
-    Ok(places.into_iter().map(pair).collect())
+    Ok(subdirectories.into_iter().map(pair).collect())
 }

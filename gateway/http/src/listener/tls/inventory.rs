@@ -1,4 +1,7 @@
-//! Decides which content of the files is served, and remembers why other content is not.
+//! Decides which TLS certificates the listener serves, as their files change.
+//!
+//! A renewed certificate replaces the old one only if it can be used. Otherwise the old one stays in use,
+//! and the reason is kept for operators. The same holds for the CA file that verifies clients.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -33,7 +36,7 @@ pub struct CertificateState {
 pub struct FailedRenewal {
     /// When the gateway first found this reason.
     pub at: SystemTime,
-    /// It names the file.
+    /// The error message, which names the file.
     pub reason: String,
 }
 
@@ -46,17 +49,20 @@ pub(super) struct Inventory {
     client_ca_failure: Option<(PathBuf, FailedRenewal)>,
 }
 
-/// The place of one certificate.
+/// One configured certificate, across its renewals.
 struct Slot {
-    /// The files as they were last read, and what they hold.
+    /// The files as they were last read.
     pair: Pair,
+    /// The certificate in those files, or why it cannot be parsed.
     offered: Result<Arc<Certificate>, String>,
+    /// The certificate that clients get. It may come from earlier files.
     served: Option<Arc<Certificate>>,
     failure: Option<FailedRenewal>,
 }
 
 impl Inventory {
-    /// One bad subdirectory does not prevent a start, because the others would be down with it.
+    /// Loads the files at startup. One bad subdirectory does not make that fail, because the other
+    /// certificates would be unavailable too.
     pub(super) fn first(
         settings: &TlsSettings,
         snapshot: &Snapshot,
@@ -185,6 +191,8 @@ impl Slot {
         slot
     }
 
+    /// Serves the certificate in the files, unless it is outside its validity and the old one is still
+    /// valid.
     fn serve_offered(&mut self, now: SystemTime) -> Result<(), String> {
         let offered = self.offered.clone()?;
         let file = self.pair.certificate.path.display();
@@ -206,7 +214,7 @@ impl Slot {
     }
 }
 
-/// Logs each reason once.
+/// Records a failure. If `former` has the same reason, it is kept, so each reason is logged only once.
 fn failed(
     former: Option<FailedRenewal>,
     file: &Path,
