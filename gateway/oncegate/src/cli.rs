@@ -110,7 +110,8 @@ pub(crate) fn start_log(arguments: &Arguments) -> std::io::Result<()> {
         // `oncegate plugin` prints these remarks itself.
         "info,oncegate_plugin_host::remarks=off"
     } else if matches!(arguments.command, Command::Store(_)) {
-        // The log of a store speaks of requests. The command prints the errors that matter to it.
+        // A store's log messages are written for a gateway that serves requests. The command prints the
+        // errors that matter to it.
         "off"
     } else if matches!(arguments.command, Command::Demo(_)) {
         demo::LOG_FILTER

@@ -72,8 +72,8 @@ pub(super) fn operator_name(by: Option<String>) -> Result<String, Failure> {
     }
 }
 
-/// A response, or a part of one, together with its JSON. `--json` prints that, so it also has the fields of a
-/// newer gateway, and none that an older one has not sent.
+/// A response, or a part of one, together with its JSON. `--json` prints the original JSON, so the output
+/// includes the new fields of a newer gateway, and adds none that an older gateway has not sent.
 pub(super) struct Received<T> {
     pub(super) body: T,
     pub(super) json: Value,
@@ -92,7 +92,8 @@ pub(super) fn or_dash(value: &Option<impl Display>) -> String {
 }
 
 impl AdminClient {
-    /// With the token of the policy at `config`, and with its address unless one is given.
+    /// A client with the admin token of the policy at `config`. It uses `address` if one is given, and
+    /// otherwise the policy's admin address.
     pub(super) fn at(config: &Path, address: Option<&str>) -> Self {
         let config = Some(config.to_owned());
         let admin = address.map(str::to_owned);

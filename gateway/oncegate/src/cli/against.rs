@@ -1,4 +1,8 @@
-//! `oncegate check --against`: what a change of policy means for keys that clients still retry.
+//! `oncegate check --against`: compares a new policy with the one in use, and shows what the change means
+//! for keys that clients still retry.
+//!
+//! If a route derives its keys differently, a retry no longer finds its record, and runs again. An
+//! *overlap* prevents that: the route also keeps its old key settings for a while.
 
 use std::io::Write;
 use std::path::Path;
@@ -45,7 +49,7 @@ enum Source {
 }
 
 impl Source {
-    /// What it does not know, although a gateway's verdict can depend on it.
+    /// A caveat to print, if this source lacks information on which a gateway's decision can depend.
     fn limit(&self) -> Option<&'static str> {
         Some(match self {
             Self::Files { .. } => {
@@ -66,6 +70,7 @@ impl Source {
     }
 }
 
+/// A route of `/status`, as the comparison needs it. `None` if its `match` cannot be parsed.
 fn outline(route: &RouteStatus<Epoch>) -> Option<RouteOutline> {
     let mode = if route.mode.as_deref() == Some("shadow") { Mode::Shadow } else { Mode::Enforce };
     Some(RouteOutline {
@@ -94,7 +99,7 @@ pub(super) async fn compare(
     if let Some(limit) = source.limit() {
         writeln!(out, "  {limit}")?;
     }
-    // A status has too little for an overlap.
+    // A status lacks the settings that `oncegate overlap` needs, so the advice names the store instead.
     let against = if source == Source::Status { STORE } else { old };
     for note in review.with_advice(&review::overlap_command(new, against)).accepted()? {
         writeln!(out, "warning: {note}")?;
@@ -112,35 +117,40 @@ pub(super) async fn compare(
     Ok(())
 }
 
+/// Reads the earlier policy from `old`, and compares it with `after`, which was loaded from the path `new`.
 async fn review(
     old: &str,
     new: &Path,
     after: &Generation,
     settings: &Settings,
 ) -> Result<(ChangeReview, Source), Failure> {
-    let of = |history| review::review(history, after.rules(), SystemTime::now());
+    let review_against = |history| review::review(history, after.rules(), SystemTime::now());
     let status = if old == STORE {
         let history = stored_key_history(settings, Some(new)).await;
         return Ok(match history.with_context(|| format!("--against {STORE}"))? {
-            Some(history) => (of(history), Source::Store),
+            Some(history) => (review_against(history), Source::Store),
             None => (ChangeReview::default(), Source::EmptyStore),
         });
     } else if old.starts_with("http://") {
         let status = fetch(old, settings).await?;
         let base = old.trim_end_matches('/').trim_end_matches("/status");
-        // Releases up to 0.5.0 do not have it, and neither has a server of saved files.
+        // Releases up to 0.5.0 have no `/key-history`, and neither has a web server with a saved status.
+        // The comparison then uses the status alone.
         let history = fetch(&format!("{base}/key-history"), settings).await.unwrap_or_default();
         if let Ok(history) = serde_json::from_slice::<KeyHistory>(&history) {
             let source = Source::Gateway { is_partial: history.is_partial() };
-            return Ok((of(history), source));
+            return Ok((review_against(history), source));
         }
         status
-    } else if Path::new(old).extension().is_some_and(|end| end == "json") {
+    } else if Path::new(old).extension().is_some_and(|extension| extension == "json") {
         bounded::read(old, DATA_BYTES_MAX).with_context(|| format!("{old} cannot be read"))?
     } else {
         let (Settings { store, .. }, before) = load_all(Path::new(old)).await?;
         let store_note = review::other_store_note(&store, &settings.store);
-        return Ok((of(KeyHistory::of_files(before.rules())), Source::Files { store_note }));
+        return Ok((
+            review_against(KeyHistory::of_files(before.rules())),
+            Source::Files { store_note },
+        ));
     };
     let status: StatusRoutes = serde_json::from_slice(&status).map_err(|error| {
         Failure::Invalid(format!("{old}: not the status of a gateway: {error}"))

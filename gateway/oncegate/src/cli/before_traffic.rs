@@ -1,4 +1,5 @@
-//! The mistakes that `init` and `check` can see in a valid policy, before any request shows them.
+//! Finds likely mistakes in a valid policy, so that `oncegate init` and `oncegate check` can report them
+//! before any request is served.
 
 use std::path::Path;
 
@@ -6,7 +7,8 @@ use oncegate_policy::init::example_lines;
 use oncegate_policy::matching::Segment;
 use oncegate_policy::routes::{PolicySet, ProbeSource, Route};
 
-/// One note for each line of a file that still has the example value of its recipe.
+/// One note for each line that still has an example value from its *recipe*, the template from which `init`
+/// wrote the file.
 pub(super) fn examples(file: &Path, text: &str) -> Vec<String> {
     let note = |(number, line): (usize, &str)| {
         format!(
@@ -18,8 +20,11 @@ pub(super) fn examples(file: &Path, text: &str) -> Vec<String> {
     example_lines(text).map(note).collect()
 }
 
-/// One warning for each probe that asks one URL about the keys of any number of paths. A probe plugin sees the
-/// request, so it can choose the URL.
+/// One warning for each route whose path ends with a wildcard, and whose probe can free keys.
+///
+/// A *probe* asks the upstream whether a request ran. One probe URL may find orders but not refunds, and
+/// would then report that a refund never happened. A probe plugin gets no warning: it sees the request, so
+/// it can choose the URL.
 pub(super) fn probes(policy: &PolicySet) -> Vec<String> {
     let has_fixed_probe = |route: &Route| {
         let probe = route.guard.as_ref().and_then(|guard| guard.probe.as_ref());
@@ -27,7 +32,7 @@ pub(super) fn probes(policy: &PolicySet) -> Vec<String> {
             matches!(&probe.asking, ProbeSource::Route(rules) if !rules.never_happened.is_empty())
         })
     };
-    let is_open =
+    let ends_with_wildcard =
         |route: &Route| matches!(route.matcher.path.segments().last(), Some(Segment::Rest(_)));
     let warning = |route: &Route| {
         format!(
@@ -38,6 +43,7 @@ pub(super) fn probes(policy: &PolicySet) -> Vec<String> {
             route.matcher.path.as_str()
         )
     };
-    let routes = policy.routes.iter().filter(|route| has_fixed_probe(route) && is_open(route));
+    let routes =
+        policy.routes.iter().filter(|route| has_fixed_probe(route) && ends_with_wildcard(route));
     routes.map(|route| warning(route)).collect()
 }

@@ -133,7 +133,8 @@ pub(super) async fn run(check: Check) -> Result<(), Failure> {
     Ok(())
 }
 
-/// How long a secret or a sealing key that is being replaced is still needed.
+/// One note for each secret or sealing (encryption) key that is being replaced. It says how long the old
+/// one is still needed.
 fn rotation_notes(settings: &Settings, policy: &PolicySet) -> Vec<String> {
     let sealing = &settings.sealing;
     let has_other_key = sealing.keys.keys().any(|name| sealing.current.as_ref() != Some(name));
@@ -150,8 +151,9 @@ fn rotation_notes(settings: &Settings, policy: &PolicySet) -> Vec<String> {
     replaced.into_iter().filter(|(is_set, _)| *is_set).map(note).collect()
 }
 
-/// What a later edition would change: one line for each default, however many routes there are. No
-/// operation is named, because scripts search the output for an operation to find its row.
+/// What a later *edition* (a versioned set of defaults) would change: one line for each default, however
+/// many routes there are. No operation is named, because scripts search the output for an operation to find
+/// its row.
 fn edition_notes(editions: &Editions) -> Vec<String> {
     let Editions { chosen, files_without, defaults } = editions;
     let later: Vec<&EditionDefault> =

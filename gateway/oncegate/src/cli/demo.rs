@@ -114,7 +114,7 @@ fn print_commands(
     address: SocketAddr,
     policies: &Path,
 ) -> std::io::Result<()> {
-    // Use a new key for each start, because the store still has the keys of earlier starts.
+    // Use a new key for each run, because the store still has the keys of earlier runs.
     let started =
         SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |elapsed| elapsed.as_secs());
     let charge = |amount: u32| {

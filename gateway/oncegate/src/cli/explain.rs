@@ -66,10 +66,11 @@ pub(super) async fn run(explain: Explain) -> Result<(), Failure> {
     let (_, generation) = load_all(&explain.config).await?;
     let first = explain.first().map_err(invalid)?;
     let principal = explain.principal.as_deref();
-    let story = server::explain(&generation, first, principal).await.map_err(Failure::Invalid)?;
+    let explanation =
+        server::explain(&generation, first, principal).await.map_err(Failure::Invalid)?;
     let mut out = output();
     let policy = generation.policy();
-    print(&story, policy, &mut out)?;
+    print(&explanation, policy, &mut out)?;
     if let Some(path) = &explain.against {
         let second = captured::read(path).map_err(invalid)?;
         let second =
@@ -77,7 +78,7 @@ pub(super) async fn run(explain: Explain) -> Result<(), Failure> {
         writeln!(out, "\n--- {}", path.display())?;
         print(&second, policy, &mut out)?;
         writeln!(out)?;
-        compare(&story, &second, &mut out)?;
+        compare(&explanation, &second, &mut out)?;
     }
     Ok(())
 }
@@ -87,6 +88,7 @@ fn invalid(error: anyhow::Error) -> Failure {
 }
 
 impl Explain {
+    /// The request to explain: from the file of `--request`, or from the options that resemble curl's.
     fn first(&self) -> anyhow::Result<Request<Bytes>> {
         if let Some(path) = &self.request {
             return captured::read(path);
@@ -113,9 +115,13 @@ impl Explain {
     }
 }
 
-fn print(story: &Explanation, policy: &PolicySet, out: &mut impl Write) -> std::io::Result<()> {
-    writeln!(out, "request      {}", story.request)?;
-    if let Some(route) = &story.route {
+fn print(
+    explanation: &Explanation,
+    policy: &PolicySet,
+    out: &mut impl Write,
+) -> std::io::Result<()> {
+    writeln!(out, "request      {}", explanation.request)?;
+    if let Some(route) = &explanation.route {
         writeln!(
             out,
             "route        {} ({}) -> upstream {}",
@@ -129,19 +135,19 @@ fn print(story: &Explanation, policy: &PolicySet, out: &mut impl Write) -> std::
         }
         print_defaults(route, &policy.editions, out)?;
     }
-    for line in &story.epochs {
+    for line in &explanation.epochs {
         writeln!(out, "{line}")?;
     }
-    for (name, result) in &story.plugins {
+    for (name, result) in &explanation.plugins {
         writeln!(out, "plugin       {name}: {result}")?;
     }
-    match &story.ending {
+    match &explanation.ending {
         KeyResult::Untracked(why) => writeln!(out, "result       {why}"),
         KeyResult::Tracked(tracked) => print_tracked(tracked, out),
     }
 }
 
-/// Prints the settings that the route gets from the edition.
+/// Prints the settings that the route gets from the policy's *edition*, its versioned set of defaults.
 fn print_defaults(route: &Route, editions: &Editions, out: &mut impl Write) -> std::io::Result<()> {
     let in_use = editions.defaults.iter().filter(|default| default.since <= editions.chosen);
     for default in in_use.filter(|default| default.table == "route") {
@@ -186,29 +192,31 @@ fn print_tracked(tracked: &TrackedRequest, out: &mut impl Write) -> std::io::Res
 
 /// Prints whether the gateway would treat the two as the same request.
 fn compare(first: &Explanation, second: &Explanation, out: &mut impl Write) -> std::io::Result<()> {
-    let (KeyResult::Tracked(one), KeyResult::Tracked(two)) = (&first.ending, &second.ending) else {
+    let (KeyResult::Tracked(first_tracked), KeyResult::Tracked(second_tracked)) =
+        (&first.ending, &second.ending)
+    else {
         return writeln!(out, "no match: at least one of them has no key");
     };
-    if one.identity != two.identity {
-        let what = match (one.key == two.key, first.route == second.route) {
+    if first_tracked.identity != second_tracked.identity {
+        let what = match (first_tracked.key == second_tracked.key, first.route == second.route) {
             (_, false) => "the operation differs",
             (false, true) => "the key differs",
             (true, true) => "the scope differs",
         };
         return writeln!(out, "no match: two intents ({what}); both would be executed");
     }
-    if one.fingerprint == two.fingerprint {
+    if first_tracked.fingerprint == second_tracked.fingerprint {
         return writeln!(out, "match: the second would get the response of the first");
     }
     writeln!(out, "no match: one key, two requests; the second would be refused (422 key-reused)")?;
-    for (a, b) in one.parts.iter().zip(&two.parts) {
-        if a.value != b.value || a.tag != b.tag {
+    for (first_part, second_part) in first_tracked.parts.iter().zip(&second_tracked.parts) {
+        if first_part.value != second_part.value || first_part.tag != second_part.tag {
             writeln!(
                 out,
                 "  {} differs:\n    {}\n    {}",
-                a.tag,
-                display_value(a, 4),
-                display_value(b, 4)
+                first_part.tag,
+                display_value(first_part, 4),
+                display_value(second_part, 4)
             )?;
         }
     }
@@ -235,11 +243,11 @@ fn display_value(part: &Resolved, column: usize) -> String {
 }
 
 /// Escapes characters that a terminal would interpret or hide.
-fn escape(c: char, column: usize) -> String {
-    match c {
+fn escape(character: char, column: usize) -> String {
+    match character {
         '\n' => format!("\n{:column$}", ""),
-        '\t' | '"' | '\'' | '\\' => c.to_string(),
-        c => c.escape_debug().to_string(),
+        '\t' | '"' | '\'' | '\\' => character.to_string(),
+        character => character.escape_debug().to_string(),
     }
 }
 

@@ -1,13 +1,14 @@
 //! Warns of routes that send a digest of the request upstream as `Idempotency-Key`.
 //!
-//! Such a key is equal for all callers, and for a deliberate repeat. An application that reads the header itself
-//! then gives one caller another's answer. Other applications rely on getting the key, so the default stays.
+//! Such a key is equal for all callers, and for a deliberate repeat. An application that reads the header
+//! itself then gives one caller another's response. Other applications rely on getting the key, so
+//! forwarding it stays the default, and `oncegate check` only warns.
 
 use oncegate_policy::routes::{Mode, PolicySet};
 
 use super::promise::has_content_keys;
 
-/// One for each such route that does not set `forward_as`.
+/// One warning for each such route that does not set `forward_as`.
 pub(super) fn warnings(policy: &PolicySet) -> impl Iterator<Item = String> {
     policy.routes.iter().filter_map(|route| {
         let guard = route.guard.as_ref()?;

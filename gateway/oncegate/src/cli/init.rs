@@ -1,4 +1,4 @@
-//! `oncegate init`: writes a first policy. What the options leave open is asked on a terminal.
+//! `oncegate init`: writes a first policy. On a terminal, it asks for what the options do not say.
 
 mod earlier_keys;
 mod next_steps;
@@ -31,10 +31,10 @@ use super::failure::Failure;
 use super::load::DEFAULT_FILE;
 use super::openapi;
 
-/// A policy with a secret is for its owner alone.
+/// The file mode of a policy that contains a secret: only its owner may read it.
 const PRIVATE: u32 = 0o600;
 
-/// The folder of the embedded store.
+/// The directory of the embedded store.
 const DATA: &str = "data";
 
 const EXAMPLES: &str = "\
@@ -129,8 +129,10 @@ pub(super) fn run(init: &Init) -> Result<(), Failure> {
     let key = base64::engine::general_purpose::STANDARD.encode(key);
     let mut policy = first_policy(&starter, &setup, &key).map_err(Failure::Invalid)?;
     let replaced = setup.replaced.as_deref().unwrap_or_default();
-    let keys = earlier_keys::carry(file, replaced, &mut policy.text);
-    if keys.is_err() {
+    let carried_keys = earlier_keys::carry(file, replaced, &mut policy.text);
+    // The new file has no overlap for the old keys. Keep a private copy of the old file, so that
+    // `oncegate overlap` can add one later.
+    if carried_keys.is_err() {
         let copy = earlier_keys::copy_of(file);
         save(&copy, replaced, true, true)
             .with_context(|| format!("{} cannot be written", copy.display()))?;
@@ -141,28 +143,31 @@ pub(super) fn run(init: &Init) -> Result<(), Failure> {
     }
     save(file, &policy.text, replaces, policy.has_secret)
         .with_context(|| format!("{} cannot be written", file.display()))?;
-    Ok(next_steps::print(&mut out, file, &starter, &policy, &keys)?)
+    Ok(next_steps::print(&mut out, file, &starter, &policy, &carried_keys)?)
 }
 
-/// The text of the file that is replaced. One that cannot be read may hold a key, and is an error.
+/// The text of the file that is replaced. A file that cannot be read is an error, because it may hold an
+/// encryption key that would be lost.
 fn read_replaced(file: &Path) -> anyhow::Result<Option<String>> {
     let text = file.is_file().then(|| bounded::read_text(file, FILE_BYTES_MAX)).transpose();
     text.with_context(|| format!("{} cannot be read, and is unchanged", file.display()))
 }
 
-/// The URL of a store beside this file whose policy was removed. `init` of 0.4.0 has put its stores there.
+/// The URL of an embedded store in the directory of `file`, if no policy is left there that could use it.
+/// In release 0.4.0, `init` put its stores in that place.
 ///
 /// Otherwise a new policy names no store: it may be copied to another machine, join other files, or be one of
 /// many deployments with the same working directory.
 fn store_without_policy(file: &Path) -> Option<String> {
-    let folder = std::path::absolute(file).ok()?.parent()?.canonicalize().ok()?;
-    let beside = folder.join(DATA);
+    let directory = std::path::absolute(file).ok()?.parent()?.canonicalize().ok()?;
+    let beside = directory.join(DATA);
     let here = std::path::absolute(DATA).ok()?;
     let is_only_store = is_embedded_store(&beside) && (here == beside || !is_embedded_store(&here));
     let url = format!("embedded:{}", beside.to_str()?);
-    (is_only_store && !has_policies(&folder)).then_some(url)
+    (is_only_store && !has_policies(&directory)).then_some(url)
 }
 
+/// Collects what the policy needs from the options, and asks for the rest if `can_ask`.
 fn answers(init: &Init, can_ask: bool) -> Result<(Starter, Setup), Failure> {
     let api = init.api.as_deref().or(init.openapi.as_ref().map(|_| "json"));
     if !can_ask {
@@ -190,7 +195,7 @@ fn answers(init: &Init, can_ask: bool) -> Result<(Starter, Setup), Failure> {
         .unzip();
     let upstream = UPSTREAM.answer(init.upstream.as_deref(), parse_upstream)?;
     let kinds: Api = API.answer(api, str::parse)?;
-    // Somebody who has given `--api` is not asked for what has a default.
+    // A user who has given `--api` is not asked questions that have a default.
     let sender = match (kinds.has(Kind::Webhooks), init.sender.as_deref()) {
         (false, Some(_)) => {
             return Err(Failure::Invalid("--sender: needs `webhooks` in --api".to_owned()));
@@ -216,7 +221,8 @@ fn answers(init: &Init, can_ask: bool) -> Result<(Starter, Setup), Failure> {
     Ok((Starter { upstream, listen: init.listen, api: kinds, caller, sender, operations }, setup))
 }
 
-/// The writing operations of a document for which there can be a route, and their key headers by name.
+/// The write operations of an OpenAPI document that can get a route. Also returns, by operation name, the
+/// key header of each one that declares another header than `Idempotency-Key`.
 fn writes(
     file: &Path,
     server: Option<&str>,
@@ -233,10 +239,11 @@ fn writes(
             Ok(path) => {
                 let unnamed = || format!("{} {path}", operation.method.to_ascii_lowercase());
                 let name = operation.id.clone().unwrap_or_else(unnamed);
-                // Every route reads the usual header.
+                // Every route reads `Idempotency-Key`, so only another header needs a setting.
                 let mut declared = key_headers(&document, operation).into_iter();
-                let own = declared.find(|header| !header.eq_ignore_ascii_case("idempotency-key"));
-                headers.extend(own.map(|header| (name.clone(), header)));
+                let custom =
+                    declared.find(|header| !header.eq_ignore_ascii_case("idempotency-key"));
+                headers.extend(custom.map(|header| (name.clone(), header)));
                 writes.push(Write { name, method: operation.method.clone(), path: path.clone() });
             }
             Err(rule) => {

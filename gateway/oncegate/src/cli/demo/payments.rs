@@ -1,5 +1,8 @@
-//! The small service behind the demo. Charges and reports have no protection of their own. Orders keep
-//! receipts, as `docs/guide/receipts.md` describes.
+//! The small payments API behind `oncegate demo`.
+//!
+//! Charges and reports have no protection against duplicates, so only the gateway prevents a second
+//! execution. Orders keep *receipts*: the API stores an id from the gateway with each order, and so
+//! recognises a request that has already run. See `docs/guide/receipts.md`.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -50,7 +53,7 @@ struct Orders {
 
 #[derive(Clone)]
 struct Order {
-    /// The header's value, as the first request had it.
+    /// The `Idempotency-Receipt` header of the first request.
     receipts: String,
     answer: Value,
 }
@@ -67,7 +70,7 @@ pub(super) fn start(
         .route("/v1/reports", post(report))
         .route("/v1/orders", post(order).get(count_orders))
         .with_state(Arc::new(Payments::default()));
-    let door = Server {
+    let server = Server {
         runtimes: vec![Handle::current()],
         answer: listener::router_handler(router),
         limits: Limits::for_demo(),
@@ -77,7 +80,7 @@ pub(super) fn start(
         closing: stop.clone(),
         stop,
     };
-    Ok((address, tokio::spawn(listener::serve(tcp, door))))
+    Ok((address, tokio::spawn(listener::serve(tcp, server))))
 }
 
 async fn charge(
@@ -120,8 +123,8 @@ async fn count(State(payments): State<Arc<Payments>>) -> Json<Value> {
     Json(json!({ "charges_so_far": payments.charges.load(Ordering::Relaxed) }))
 }
 
-/// Stores an order with its receipt, and then cuts the connection in place of an answer. The gateway
-/// sends the request again, and that attempt finds the receipt.
+/// Stores an order with its receipt, and then cuts the connection instead of responding. The gateway sends
+/// the request again, and that attempt finds the receipt.
 async fn order(
     State(payments): State<Arc<Payments>>,
     headers: HeaderMap,
@@ -129,7 +132,7 @@ async fn order(
 ) -> Response {
     let receipts = headers.get(RECEIPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let ids: Vec<&str> =
-        receipts.split(',').filter_map(|one| Some(one.trim().split_once('.')?.0)).collect();
+        receipts.split(',').filter_map(|receipt| Some(receipt.trim().split_once('.')?.0)).collect();
     if ids.is_empty() {
         let reason = "An order needs a gateway whose route has `receipts = true`.\n";
         return (StatusCode::BAD_REQUEST, reason).into_response();

@@ -1,4 +1,7 @@
-//! Carries the keys of the file that `init --force` replaces over to the new one, as `oncegate overlap` does.
+//! Keeps earlier idempotency keys valid when `oncegate init --force` replaces a policy file.
+//!
+//! If a route of the new file derives its keys differently, retries would no longer find their records. So
+//! the route gets an *overlap*, as with `oncegate overlap`: it also keeps its old key settings for a while.
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -10,11 +13,13 @@ use oncegate_server::internal::carry_over::{
 };
 use oncegate_server::internal::has_served_here;
 
-/// Adds the overlaps to `text`. The error says why it has none.
+/// Adds the overlaps to `text`, the new policy. `replaced` is the text of the old file. An error says why
+/// no overlap was added.
 pub(super) fn carry(file: &Path, replaced: &str, text: &mut String) -> Result<Carried, String> {
     let old = Draft::of_text(file, replaced.to_owned()).and_then(|old| old.policy_set());
     let old = match old {
         Ok(old) => old,
+        // A file without routes has no keys to keep.
         Err(_) if !replaced.contains("route") => return Ok(Carried::default()),
         Err(_) => return Err("the replaced file is no valid policy by itself".to_owned()),
     };
@@ -30,8 +35,8 @@ pub(super) fn carry(file: &Path, replaced: &str, text: &mut String) -> Result<Ca
         earlier,
         SystemTime::now(),
     )?;
-    // Without its overlap, a gateway that has records of the replaced file refuses the new one, until the operator has
-    // decided. So leaving it out loses no key.
+    // For some drawbacks, no overlap is added. That loses no key: a gateway that has records of the
+    // replaced file then refuses the new one, until the operator has decided.
     let has_served = has_served_here(file);
     for route in &carried.routes {
         for drawback in route.overlaps.iter().filter_map(|rule| rule.drawback) {

@@ -15,9 +15,11 @@ use oncegate_server::internal::carry_over::Carried;
 
 use crate::cli::{before_traffic, overlap, promise};
 
-/// No application serves this path, so the test changes nothing. Its 404 is stored like any answer.
+/// The last segment of the test request's path. No application serves it, so the test changes nothing. The
+/// gateway stores its 404 like any other response.
 const TEST_SEGMENT: &str = "oncegate-test";
 
+/// `keys` has the overlaps that keep the keys of a replaced file valid, or the reason why none was added.
 pub(super) fn print(
     out: &mut impl Write,
     file: &Path,
@@ -79,7 +81,7 @@ pub(super) fn print(
              To keep them apart, give each guest a cookie, and add `cookie:NAME` to --caller."
         )?;
     }
-    let credential = match policy.loaded.policy.auths.is_empty() {
+    let credential_hint = match policy.loaded.policy.auths.is_empty() {
         true => {
             "If it says `released`, your application has refused the request. Try a real credential."
         }
@@ -104,7 +106,7 @@ pub(super) fn print(
             "Send this twice from another terminal. It changes nothing in your application.\n\n  \
              {command}\n\n\
              The header Idempotency-Status says `fresh`, then `replayed`: only the first request was passed on.\n\
-             {credential}"
+             {credential_hint}"
         )?,
         None => writeln!(
             out,
@@ -151,29 +153,31 @@ fn test_request(policy: &PolicySet, route: &Route, address: SocketAddr) -> Optio
     let guard = route.guard.as_ref().filter(|guard| guard.mode != Mode::Shadow)?;
     let request = policy.properties_of(guard.plugins.first()?).test_request.as_ref()?;
     let pattern = route.matcher.path.as_str();
-    let unserved = pattern.strip_suffix("{*rest}").map(|prefix| format!("{prefix}{TEST_SEGMENT}"));
+    let unserved_path =
+        pattern.strip_suffix("{*rest}").map(|prefix| format!("{prefix}{TEST_SEGMENT}"));
     let mut headers = caller_headers(policy, guard);
     let (path, body) = match request {
         TestRequest::KeyHeader(name) => {
             headers.push(format!("{name}: test-1"));
             headers.push("Content-Type: application/json".to_owned());
-            (unserved?, "{}")
+            (unserved_path?, "{}")
         }
-        TestRequest::Form => (unserved.filter(|_| guard.only_forms)?, "test=1"),
+        TestRequest::Form => (unserved_path.filter(|_| guard.only_forms)?, "test=1"),
         TestRequest::Mutation => {
             headers.push("Content-Type: application/json".to_owned());
             (pattern.to_owned(), r#"{"query": "mutation Test { __typename }"}"#)
         }
     };
-    let is_taken =
+    let reaches_route =
         policy.route(&address.to_string(), "POST", &path)?.route.operation == route.operation;
     let headers =
         headers.iter().map(|line| format!("-H {} ", shell_word(line))).collect::<String>();
     let url = shell_word(&format!("http://{address}{path}"));
-    (is_taken && !path.contains('{'))
+    (reaches_route && !path.contains('{'))
         .then(|| format!("curl -i {url} {headers}-d {}", shell_word(body)))
 }
 
+/// The header that identifies a caller to this route, with a placeholder value.
 fn caller_headers(policy: &PolicySet, guard: &Guard) -> Vec<String> {
     if let Some(auth) = guard.scope.auth().and_then(|name| policy.auths.get(name)) {
         if let AuthMethod::Forward(forward) = &auth.proof

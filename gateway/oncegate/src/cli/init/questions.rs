@@ -48,7 +48,7 @@ Who sends the webhooks?
     has_default: true,
 };
 
-/// It has no default: a wrong answer gives one caller the answers of another.
+/// This question has no default, because a wrong choice lets one caller get the responses of another.
 pub(super) const CALLER: Question = Question {
     option: "--caller",
     text: "\

@@ -1,4 +1,6 @@
-//! The options of `oncegate init` for an API with signed-in users.
+//! The options of `oncegate init` for an API with signed-in users. They say how the gateway finds the user
+//! behind a credential: from a JWT, or by asking a userinfo endpoint. Keys then belong to the user, so a
+//! retry is recognised even after a token was refreshed.
 
 use clap::Args;
 use oncegate_policy::definitions::TenantField;
@@ -42,7 +44,8 @@ impl UserOptions {
         fields.collect::<Result<_, _>>().map_err(|rule| invalid("--tenant", &rule))
     }
 
-    /// `None` if keys belong to the credential itself.
+    /// How the gateway finds the user, from the options or by asking. `None` if keys belong to the
+    /// credential itself.
     pub(super) fn answer(
         &self,
         caller: &Caller,
@@ -80,10 +83,11 @@ impl UserOptions {
         }
         let issuer = ISSUER.answer(self.issuer.as_deref(), Issuer::parse)?;
         let audiences = AUDIENCE.answer(self.audience.as_deref(), |text| {
-            let all: Vec<String> = text.split(',').map(|one| one.trim().to_owned()).collect();
-            match all.iter().any(String::is_empty) {
+            let audience_list: Vec<String> =
+                text.split(',').map(|audience| audience.trim().to_owned()).collect();
+            match audience_list.iter().any(String::is_empty) {
                 true => Err("must not be empty".to_owned()),
-                false => Ok(all),
+                false => Ok(audience_list),
             }
         })?;
         Ok(UserCheck::Jwt(issuer, audiences))

@@ -1,4 +1,5 @@
-//! Reads the arguments that several commands of `oncegate keys` have.
+//! Parses the arguments that several commands of `oncegate keys` share: values from standard input,
+//! identities of records, and times.
 
 use std::io::{BufRead as _, IsTerminal as _, Read as _};
 use std::time::{Duration, SystemTime};
@@ -8,8 +9,9 @@ use crate::cli::failure::Failure;
 /// More than any header that a gateway accepts.
 const STDIN_LINE_BYTES_MAX: u64 = 128 << 10;
 
-/// Returns the arguments, with the next line of standard input for each `-`. Other users of the machine
-/// can see the arguments of a process. Further input is refused, because it would seem to have been used.
+/// Returns the arguments, with the next line of standard input for each `-`. That keeps secrets out of the
+/// command line, which other users of the machine can see. Further input is refused, because it would seem
+/// to have been used.
 pub(super) fn arguments_or_stdin<const N: usize>(
     arguments: [Option<&str>; N],
 ) -> Result<[Option<String>; N], Failure> {
@@ -27,7 +29,8 @@ pub(super) fn arguments_or_stdin<const N: usize>(
         *value = line.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).to_owned();
         lines += 1;
     }
-    // Somebody who types the value would not know that the command waits for more.
+    // On a terminal this check is skipped: it would wait for the end of input, and the user would not know
+    // why.
     if lines > 0 && !input.is_terminal() {
         let mut rest = Vec::new();
         input.take(STDIN_LINE_BYTES_MAX).read_to_end(&mut rest)?;
@@ -86,6 +89,8 @@ fn parse_ago(text: &str) -> Option<Duration> {
     humantime::parse_duration(text.strip_suffix("ago").unwrap_or(text).trim_end()).ok()
 }
 
+/// Parses a time such as `2027-01-31T05:00+01:00`. Seconds are optional. The zone is `Z`, `UTC` or an
+/// offset.
 fn parse_zoned(text: &str) -> Option<SystemTime> {
     let (date, rest) = text.split_once(['T', ' '])?;
     let (clock, zone) = rest.split_at(rest.find(['Z', 'U', '+', '-'])?);
