@@ -1,4 +1,8 @@
-//! What the gateway's own crates share. These names may change in any release.
+//! Items of the plugin host that only the gateway's own crates use. They may change in any release.
+//!
+//! Several of them serve upgrades. Release 0.3.0 had only strict parsers, and hashed the raw bytes of a body that
+//! these refused. Later releases also try *lenient* parsers, so such a request gets another key or fingerprint. To
+//! find its old record, the gateway parses the request again as 0.3.0 did.
 
 use crate::base::error::DeriveError;
 pub use crate::compile::static_link::link_libraries;
@@ -10,17 +14,18 @@ use crate::plugin::Plugin;
 pub use crate::request::view::{content_bytes, is_compressed};
 use crate::request::{Parsers, Request};
 
-/// A warning for each kind of body of which the plugin has asked for more than it has read.
+/// Warnings that the plugin has asked `read` for more than one call returns, and has not read the rest. There is at
+/// most one for request bodies and one for response bodies.
 pub fn cut_reads(plugin: &Plugin) -> impl Iterator<Item = &'static str> {
     plugin.cut_reads()
 }
 
-/// The message for a failed call of this plugin. It has the value of a limit that was exceeded.
+/// The message for a failed call of this plugin. If the call exceeded a limit, the message has that limit's value.
 pub fn failure_text(plugin: &Plugin, error: &DeriveError) -> String {
     advice::failure(error, plugin.limits())
 }
 
-/// The same request as 0.3.0 parses it, to find its records.
+/// A copy of the request that uses only the parsers of release 0.3.0, to find the records of that release.
 pub fn as_read_by_0_3(request: &Request) -> Request {
     let mut strict = request.with_route(&request.route);
     strict.cache.parsers = Parsers::V0_3;

@@ -1,4 +1,5 @@
-//! The wasmtime boundary: what a plugin may read, do, cost and return.
+//! Loads and runs the gateway's WebAssembly plugins with wasmtime. This crate decides what a plugin may read, do,
+//! cost and return.
 //!
 //! A plugin is a third party's WebAssembly component. An operator put it into the policy, so it is
 //! trusted with its decisions, and with nothing else:

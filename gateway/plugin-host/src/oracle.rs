@@ -1,7 +1,7 @@
-//! The readers of bodies as 0.4.0 has them, for tests only.
+//! A test oracle: the body parsers of release 0.4.0, kept as a reference for the current ones.
 //!
-//! They build trees and lists, which is simple and takes much memory. Stored records depend on their
-//! results, so never change them. `tests` compares today's readers with them.
+//! These parsers build trees and lists, which is simple but takes much memory. Stored records depend on their
+//! results, so never change them. `tests` checks that the current parsers in `body` give the same results.
 
 pub(crate) mod canonical;
 mod disposition;

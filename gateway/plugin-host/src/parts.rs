@@ -1,4 +1,4 @@
-//! Parts: the inputs of keys, scopes and fingerprints.
+//! Parts: the inputs of keys, scopes and fingerprints, such as the path, a header or a field of the JSON body.
 //!
 //! Plugins and routes name parts. Only this module resolves them, and only `entries` hashes them, so that
 //! no two callers can disagree about the digest of "method and path".
@@ -25,15 +25,15 @@ use crate::parts::json_list::JsonList;
 use crate::parts::part_error::PartError;
 use crate::request::Request;
 
-/// Lines of `Content-Type` that are their own media type.
+/// Common values of `Content-Type` that have no parameters and are in lower case, so they need no parsing.
 const USUAL_MEDIA_TYPES: [&[u8]; 2] = [b"application/json", b"application/x-www-form-urlencoded"];
 
 /// One input of a key, scope or fingerprint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// A constant.
+    /// A constant text.
     Text(String),
-    /// A constant.
+    /// Constant bytes.
     Bytes(Vec<u8>),
     /// The method, as sent.
     Method,
@@ -128,47 +128,53 @@ impl Part {
         }
     }
 
+    /// Appends the entries of this part to `out`.
     fn resolve(&self, request: &Request, out: &mut Entries) -> Result<(), PartError> {
         let text = |text: &str| Some(Bytes::copy_from_slice(text.as_bytes()));
-        let mut one = |tag: Cow<'static, str>, value: Option<Bytes>| {
+        let mut push_entry = |tag: Cow<'static, str>, value: Option<Bytes>| {
             out.push(tag, Source::Bytes(value));
         };
         let json = || request.json().ok().cloned();
         let whole = |json: Arc<Json>| Source::Json(json, Pointer::default());
         match self {
-            Self::Text(constant) => one("text".into(), text(constant)),
-            Self::Bytes(constant) => one("bytes".into(), Some(constant.clone().into())),
-            Self::Method => one("method".into(), Some(copy(request.method.as_bytes()))),
-            Self::Route => one("route".into(), text(&request.route)),
-            Self::Path => one("path".into(), text(&request.path)),
-            Self::Query => one("query".into(), request.query.as_deref().and_then(text)),
-            Self::Principal => one("principal".into(), request.principal.as_deref().and_then(text)),
+            Self::Text(constant) => push_entry("text".into(), text(constant)),
+            Self::Bytes(constant) => push_entry("bytes".into(), Some(constant.clone().into())),
+            Self::Method => push_entry("method".into(), Some(copy(request.method.as_bytes()))),
+            Self::Route => push_entry("route".into(), text(&request.route)),
+            Self::Path => push_entry("path".into(), text(&request.path)),
+            Self::Query => push_entry("query".into(), request.query.as_deref().and_then(text)),
+            Self::Principal => {
+                push_entry("principal".into(), request.principal.as_deref().and_then(text))
+            }
             Self::PathParam(name) => {
-                one(format!("path-param:{name}").into(), request.path_param(name).and_then(text));
+                push_entry(
+                    format!("path-param:{name}").into(),
+                    request.path_param(name).and_then(text),
+                );
             }
             Self::QueryParam(name) => {
-                each(out, format!("query-param:{name}"), request.query_param(name));
+                push_values(out, format!("query-param:{name}"), request.query_param(name));
             }
             Self::Header(name) => {
                 let name = header_name(name)?;
-                each(out, format!("header:{name}"), request.header_values(name.as_str()));
+                push_values(out, format!("header:{name}"), request.header_values(name.as_str()));
             }
-            Self::BodyBytes => one("body".into(), Some(request.body.clone())),
-            Self::BodyJson => parsed(out, "body-json", request, json().map(whole)),
+            Self::BodyBytes => push_entry("body".into(), Some(request.body.clone())),
+            Self::BodyJson => push_parsed(out, "body-json", request, json().map(whole)),
             Self::JsonPointer(text) => {
                 let field = request.cache.json_field(&request.body, pointer(text)?).ok();
                 let source = field.map(|field| {
                     field.map_or(Source::Bytes(None), |(json, at)| Source::Json(json, at))
                 });
-                parsed(out, format!("json:{text}"), request, source);
+                push_parsed(out, format!("json:{text}"), request, source);
             }
             Self::JsonWithout(left_out) => {
                 let pointers = pointers(left_out)?;
                 let rest = json().map(|json| whole(Arc::new(json.without(&pointers))));
-                parsed(out, tag_without("json", left_out), request, rest);
+                push_parsed(out, tag_without("json", left_out), request, rest);
             }
             Self::JsonList(list) => {
-                parsed(
+                push_parsed(
                     out,
                     list.tag(),
                     request,
@@ -177,19 +183,19 @@ impl Part {
             }
             Self::BodyMultipart => {
                 let parts = request.multipart().map(|(parts, _)| Source::Multipart(parts));
-                parsed(out, "body-multipart", request, parts);
+                push_parsed(out, "body-multipart", request, parts);
             }
             Self::FormField(name) => {
                 let field =
                     request.form().map(|form| Source::FormField(Arc::clone(form), name.clone()));
-                parsed(out, format!("form:{name}"), request, field);
+                push_parsed(out, format!("form:{name}"), request, field);
             }
             Self::FormWithout(names) => {
                 let rest =
                     request.form().map(|form| Source::FormWithout(Arc::clone(form), names.clone()));
-                parsed(out, tag_without("form", names), request, rest);
+                push_parsed(out, tag_without("form", names), request, rest);
             }
-            Self::MediaType => each(out, "media-type", media_types(request)),
+            Self::MediaType => push_values(out, "media-type", media_types(request)),
         }
         Ok(())
     }
@@ -230,14 +236,14 @@ pub(crate) fn hmac_with(secret: &[u8]) -> Hmac<Sha256> {
     Hmac::new_from_slice(secret).expect("HMAC takes a secret of any length")
 }
 
-/// The values that most fingerprints have need no allocation.
+/// Copies a value. `POST` and the usual media types, which most fingerprints have, need no allocation.
 fn copy(value: &[u8]) -> Bytes {
     let usual = [&b"POST"[..]].into_iter().chain(USUAL_MEDIA_TYPES).find(|usual| *usual == value);
     usual.map_or_else(|| Bytes::copy_from_slice(value), Bytes::from_static)
 }
 
 /// Pushes one entry for each value, or a single absent entry if there is none.
-fn each<V: AsRef<[u8]>>(
+fn push_values<V: AsRef<[u8]>>(
     out: &mut Entries,
     tag: impl Into<Cow<'static, str>>,
     values: impl IntoIterator<Item = V>,
@@ -252,8 +258,9 @@ fn each<V: AsRef<[u8]>>(
     }
 }
 
-/// Pushes what was parsed. If that failed, the raw body counts, under a tag that no parsed form has.
-fn parsed(
+/// Pushes the parsed body or field. If `source` is `None`, parsing failed. Then the raw body is pushed, under a tag
+/// that no parsed body has.
+fn push_parsed(
     out: &mut Entries,
     tag: impl Into<Cow<'static, str>>,
     request: &Request,
@@ -267,8 +274,8 @@ fn parsed(
     }
 }
 
-/// What is left out is part of the tag, because a fingerprint with another list compares something
-/// else. The order of the list is not.
+/// The tag of a body from which fields are left out. It lists those fields, because a fingerprint with another list
+/// compares something else. The order of the list does not matter.
 fn tag_without(format: &str, left_out: &[String]) -> String {
     let mut names: Vec<&str> = left_out.iter().map(String::as_str).collect();
     names.sort_unstable();
@@ -276,7 +283,7 @@ fn tag_without(format: &str, left_out: &[String]) -> String {
     format!("{format}-without:{names:?}")
 }
 
-/// A value that is not a media type counts raw.
+/// The type and subtype of each `Content-Type` line. A line that is not a media type is returned unchanged.
 fn media_types(request: &Request) -> impl Iterator<Item = Cow<'_, [u8]>> {
     request.header_values("content-type").map(|line| {
         if USUAL_MEDIA_TYPES.contains(&line) {

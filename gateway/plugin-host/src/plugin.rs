@@ -1,4 +1,11 @@
-//! [`Plugin`]: a loaded plugin and its calls.
+//! [`Plugin`]: loads one WebAssembly plugin, and calls its exports.
+//!
+//! `derive` finds the key of a request. The optional `settle` classifies the upstream's response, and `ask` and
+//! `judge` probe an unknown outcome. Each call runs in an instance of the plugin (the *guest*) that has run
+//! `configure`.
+//!
+//! A plugin must be deterministic. To test that, a *checker* repeats calls in fresh instances: for sample requests
+//! at load, and later for a small share of real decisions (the *recheck*).
 
 pub(crate) mod health;
 pub(crate) mod inspect;
@@ -52,13 +59,15 @@ pub struct Plugin {
     /// Its snapshot after `configure`, if it has one.
     snapshot: Option<Arc<CompiledComponent>>,
     environment: Arc<Environment>,
-    /// The environment of the instances that check it. The results must be the same there.
+    /// The environment of the checker's instances. It has another frozen time, and the results must still be the
+    /// same.
     check_environment: Arc<Environment>,
     manifest: Manifest,
-    /// Reads the keys for which the guest is not called.
+    /// Reads simple keys from a header without calling the guest, if the manifest allows that.
     plain_key: Option<PlainKey>,
     digest_hex: String,
     id: PluginId,
+    /// How many calls one instance may serve. With 0 or 1, each call gets a fresh instance.
     reuse: u32,
     /// Decisions so far, for the recheck.
     decisions: AtomicU64,
@@ -169,8 +178,8 @@ impl Plugin {
         Ok(Cost { instantiate, memory_bytes: instance.memory_bytes() })
     }
 
-    /// Whether fresh instances start from a snapshot instead of running `configure`. There is none
-    /// with WASI or `reuse`, and in the other cases that `snapshot` describes.
+    /// Whether fresh instances start from a snapshot instead of running `configure`. A plugin has no snapshot with
+    /// WASI or `reuse`, and in the other cases that the module `snapshot` describes.
     pub fn starts_configured(&self) -> bool {
         self.snapshot.is_some()
     }
@@ -227,6 +236,7 @@ impl Plugin {
         one_in > 0 && (self.decisions.fetch_add(1, Ordering::Relaxed) + 1).is_multiple_of(one_in)
     }
 
+    /// Repeats a decision with the checker, and fails if the result differs from `first`.
     async fn recheck(&self, request: &Arc<Request>, first: &Decision) -> Result<(), DeriveError> {
         match self.checker().decide(request).await {
             Ok(second) if second == *first => Ok(()),
@@ -245,7 +255,8 @@ impl Plugin {
         self.decide_in_guest(request).await
     }
 
-    /// Like [`Plugin::decide`], but calls the guest for a plain key too. For its author.
+    /// Like [`Plugin::decide`], but also calls the guest for a key that the host could read itself (see
+    /// `plain_key`). The tools for plugin authors use this.
     pub async fn decide_in_guest(&self, request: &Arc<Request>) -> Result<Decision, DeriveError> {
         let principal = &request.principal;
         let _turn = self.turn(request, None).await;
@@ -258,7 +269,8 @@ impl Plugin {
         Ok(decision)
     }
 
-    /// Waits until a call may begin. Hold the result during the call.
+    /// Waits until a call may begin: for a permit if its bodies are large, and for the plugin's next time slice on
+    /// this thread. Hold the result during the call.
     async fn turn(
         &self,
         request: &Request,
@@ -290,13 +302,15 @@ impl Plugin {
         }
     }
 
+    /// Puts an instance into the idle pool, unless it has used up its calls or its memory has grown too much.
     fn keep_for_reuse(&self, instance: Instance, calls_left: u32, principal: Option<String>) {
         let runtime = &self.runtime;
         if calls_left == 0 || instance.has_grown() {
             return;
         }
         runtime.idle.put(IdleInstance { plugin: self.id, principal, calls_left, instance });
-        // A waiting call evicts only before it begins to wait, so free a slot for it now.
+        // A call that needs a slot evicts an idle instance only once, before it begins to wait. Such a call may be
+        // waiting already, so free a slot for it now.
         if runtime.slots.available_permits() == 0 {
             runtime.idle.evict_oldest();
         }
@@ -347,6 +361,7 @@ impl Plugin {
         }
     }
 
+    /// Compiles and configures a plugin, and tests it with the sample requests.
     pub(crate) async fn load(
         runtime: &Arc<Runtime>,
         source: PluginSource,
@@ -420,6 +435,7 @@ impl Plugin {
     }
 }
 
+/// Checks the size of a component and its pinned digest, if it has one. Returns its SHA-256.
 fn check_bytes(source: &PluginSource, max: usize) -> Result<[u8; 32], LoadError> {
     let bytes = source.bytes.len();
     if bytes > max {

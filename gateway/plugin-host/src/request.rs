@@ -1,4 +1,8 @@
-//! The request and the upstream response as plugins and parts see them.
+//! The request and the upstream's response, as plugins read them and as keys and fingerprints are made from them.
+//!
+//! Each has a `BodyCache`, so that its body is parsed and hashed only once. A body that the strict parsers refuse,
+//! such as JSON with `NaN`, is given to *lenient* parsers. Earlier releases had none, so a request can also be
+//! parsed as they did (`Parsers`), to find the records that they stored.
 
 pub(crate) mod decompress;
 pub(crate) mod decompress_stream;
@@ -77,16 +81,20 @@ pub struct Answer {
 pub struct BodyCache {
     sha256: OnceLock<[u8; 32]>,
     json: OnceLock<Result<Arc<Json>, JsonError>>,
-    /// What another reading of the same body has found, which saves the strict parser its work.
+    /// The strict parser's error for this body, if a copy of the request has already found one. The body is then
+    /// not parsed again.
     pub(crate) known_error: Option<JsonError>,
+    /// Finds single fields of a large JSON body, without making the canonical text of all of it.
     fields: FieldFinder,
-    /// Whether a document with flaws has been used.
+    /// Whether the body has been used as JSON although only the lenient parser accepts it.
     has_lenient_json: AtomicBool,
-    /// Why a plugin did not get a value of such a document.
+    /// The flaw because of which a plugin first did not get a value of such a body.
     pub(crate) flaw: OnceLock<Flaw>,
     form: OnceLock<Option<Arc<Form>>>,
     decompressed: OnceLock<Option<Arc<Request>>>,
+    /// The request with its gRPC or Connect message as the body (see `view`).
     message: OnceLock<Option<Arc<Request>>>,
+    /// The positions of the JSON values in the body, for protocol plugins.
     outline: OnceLock<Option<Box<Outline>>>,
     /// Identifies a request without a trace ID in log lines. Assigned on first use.
     number: OnceLock<u64>,
@@ -96,11 +104,12 @@ pub struct BodyCache {
     pub(crate) parsers: Parsers,
 }
 
-// Part of the released API. The locks of `parking_lot` do not imply them.
+// The released API has these two traits. They are not derived automatically, because of the locks of `parking_lot`.
 impl UnwindSafe for BodyCache {}
 impl RefUnwindSafe for BodyCache {}
 
-/// The release whose parsers read the body. Stored records depend on where those of a release fail.
+/// The release whose parsers read the body. A body that they refuse is hashed raw, so the keys and fingerprints of
+/// stored records depend on exactly which bodies a release refuses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Parsers {
     /// As `V0_3`, and a multipart form must have a plain `Content-Disposition`.
@@ -142,28 +151,32 @@ impl BodyCache {
         self.sha256.get_or_init(|| Sha256::digest(body).into())
     }
 
-    /// Frees the index of an outline if it is large. A protocol plugin keeps its request for long.
+    /// Frees the index of JSON positions if it is large, because a request with a protocol plugin stays in memory
+    /// for long.
     pub(crate) fn trim_outline(&self) {
         if let Some(Some(outline)) = self.outline.get() {
             outline.trim();
         }
     }
 
-    /// The body, if all of it has a canonical form.
+    /// The body as JSON, if the strict parser accepts it.
     pub(crate) fn strict_json(&self, body: &[u8]) -> Result<&Arc<Json>, JsonError> {
         let json = self.parsed_json(body)?;
         json.strict_error.map_or(Ok(json), Err)
     }
 
-    /// The body, which may have opaque values.
+    /// The body as JSON. If only the lenient parser accepts it, placeholders (*opaque* values) stand for its flawed
+    /// values.
     pub(crate) fn json(&self, body: &[u8]) -> Result<&Arc<Json>, JsonError> {
         let json = self.parsed_json(body)?;
         self.has_lenient_json.store(json.strict_error.is_some(), Ordering::Relaxed);
         Ok(json)
     }
 
-    /// A document that has the value at `pointer` if the body has it, and its place there. `None` if it is known
-    /// to be absent.
+    /// Looks up the value at `pointer`. Returns a document, and the pointer to the value within that document.
+    ///
+    /// For a large body the document may be only the value itself, and `None` means that the body does not have the
+    /// value. Otherwise the document is the whole body, which may still lack the value.
     pub(crate) fn json_field(
         &self,
         body: &[u8],
@@ -185,7 +198,7 @@ impl BodyCache {
     }
 
     fn parsed_json(&self, body: &[u8]) -> Result<&Arc<Json>, JsonError> {
-        // From here on, fields are found in the canonical text.
+        // From here on, fields are found in the canonical text, so a large index of the raw body can be freed.
         if let (None, Some(outline)) = (self.json.get(), self.fields.outline()) {
             outline.trim();
         }
@@ -198,11 +211,12 @@ impl BodyCache {
         self.json.get_or_init(parse).as_ref().map_err(|error| *error)
     }
 
-    /// Why the body is no strict JSON, if it has been parsed.
+    /// Why the strict parser refuses the body. `None` if it accepts the body, or if the body has not been parsed.
     pub(crate) fn strict_error(&self) -> Option<JsonError> {
         self.json.get()?.as_ref().map_or_else(|error| Some(*error), |json| json.strict_error)
     }
 
+    /// Runs a lenient parser, unless the body is to be read as an earlier release read it.
     fn leniently<T>(&self, parse: impl FnOnce() -> Option<T>) -> Option<T> {
         (self.parsers == Parsers::Current).then(parse)?
     }
@@ -212,7 +226,7 @@ impl BodyCache {
         self.has_lenient_json.load(Ordering::Relaxed)
     }
 
-    /// The same for a form.
+    /// Whether the body has been parsed as a form, and that needed the lenient parser.
     pub(crate) fn has_lenient_form(&self) -> bool {
         matches!(self.form.get(), Some(Some(form)) if form.is_lenient)
     }
@@ -266,14 +280,14 @@ impl Request {
 
     /// A sentence for the client, if a plugin has tried to parse the body and that failed.
     pub fn body_error(&self) -> Option<&'static str> {
-        let json = match (self.cache.has_lenient_json(), self.cache.flaw.get()) {
+        let json_error = match (self.cache.has_lenient_json(), self.cache.flaw.get()) {
             (false, _) => self.cache.strict_error(),
             (true, Some(Flaw::Repeated)) => Some(JsonError::DuplicateName),
             (true, Some(Flaw::NotJson)) => Some(JsonError::NotJson),
             (true, Some(Flaw::Unwritable | Flaw::TooDeep) | None) => None,
         };
         let is_no_form = self.cache.form.get().is_some_and(Option::is_none);
-        match json {
+        match json_error {
             _ if self.body.is_empty() => None,
             Some(JsonError::NotJson) => Some(match self.body[..] {
                 [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => {
@@ -341,12 +355,13 @@ impl Request {
 
     /// The fields of a form; `None` if the body is not a form.
     pub(crate) fn form(&self) -> Option<&Arc<Form>> {
-        let is_read = |form: &Form| match self.cache.parsers {
+        let is_accepted = |form: &Form| match self.cache.parsers {
             Parsers::V0_2 => !form.is_lenient && !form.is_unknown_to_0_2,
             Parsers::V0_3 => !form.is_lenient,
             Parsers::Current => true,
         };
-        let parse = || Form::parse(self.content_type()?, &self.body).filter(is_read).map(Arc::new);
+        let parse =
+            || Form::parse(self.content_type()?, &self.body).filter(is_accepted).map(Arc::new);
         self.cache.form.get_or_init(parse).as_ref()
     }
 

@@ -1,11 +1,12 @@
-//! Adds to an error the limit that was exceeded, and the setting or flag that helps.
+//! Makes a plugin's error message actionable: adds the limit that was exceeded, and the setting or compiler flag
+//! that helps.
 //!
-//! The released error types have no room for these values, so they are added to the text.
+//! The error types are part of the released API and cannot gain fields, so these values are added to the text.
 
 use crate::base::error::{DeriveError, LoadError};
 use crate::base::limits::Limits;
 
-/// Parts of wasmtime's messages for a component that it refuses, and what to do about each.
+/// Pairs of a substring of wasmtime's error for a component that it cannot compile, and advice for that error.
 const REFUSALS: [(&str, &str); 5] = [
     ("minimum byte size", "raise `plugin_limits.memory`"),
     ("minimum element size", "raise `plugin_limits.table_elements`"),
@@ -65,7 +66,7 @@ pub(crate) fn for_load(error: LoadError, limits: &Limits) -> LoadError {
     error
 }
 
-/// The value of the setting that a call exceeded, if it is one for time or memory.
+/// The configured time or memory limit as text, such as `100 ms`. `None` if the error is about neither.
 fn exceeded(error: &DeriveError, limits: &Limits) -> Option<String> {
     match *error == DeriveError::TimedOut {
         true => Some(format!("{} ms", limits.wall_time.as_millis())),

@@ -1,8 +1,8 @@
-//! Notices a plugin that asks `read` for more than it returns, and does not read the rest.
+//! Detects a plugin that reads only the beginning of a body by mistake (a *cut read*).
 //!
-//! `read(0, size())` looks like a way to get the whole body, and works for every small one. For a large one, the
-//! plugin then decides by its first 64 KiB. The result of `read` cannot change, because keys depend on it. So the
-//! mistake is reported.
+//! The host function `read` returns at most 64 KiB in one call. `read(0, size())` looks like a way to get the whole
+//! body, and works for every small one. For a large one, the plugin then decides by the first 64 KiB alone. The
+//! result of `read` cannot be changed, because existing keys depend on it. So the mistake is reported as a warning.
 
 use std::ops::Range;
 
@@ -16,7 +16,7 @@ pub(crate) enum Message {
 impl Message {
     pub(crate) const ALL: [Self; 2] = [Self::Request, Self::Response];
 
-    /// What is wrong and what to do.
+    /// The text of the warning: what is wrong and what to do.
     pub(crate) fn rule(self) -> &'static str {
         match self {
             Self::Request => {
@@ -33,12 +33,13 @@ impl Message {
     }
 }
 
-/// The bytes of one body that the current call has asked for, and has not got so far.
+/// The range of a body that the plugin has asked for in the current call, and has not received so far.
 #[derive(Debug, Default)]
 pub(crate) struct Missed(Range<u64>);
 
 impl Missed {
-    /// The guest has asked for `len` bytes from `offset` of a body with `size` bytes, and got `returned`.
+    /// Records one `read`: the plugin asked for `len` bytes from `offset` of a body with `size` bytes, and got
+    /// `returned` bytes. A read that continues at the missing range moves the start of that range forward.
     pub(crate) fn note(&mut self, offset: u64, len: u64, returned: usize, size: usize) {
         let got = offset..offset.saturating_add(returned as u64);
         let wanted_end = offset.saturating_add(len).min(size as u64);
@@ -49,7 +50,8 @@ impl Missed {
         }
     }
 
-    /// Ends the call, and returns whether the guest has missed anything.
+    /// Resets the range at the end of a call, and returns whether the plugin has left any bytes unread that it
+    /// asked for.
     pub(crate) fn end(&mut self) -> bool {
         !std::mem::take(&mut self.0).is_empty()
     }

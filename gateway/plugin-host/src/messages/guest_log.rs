@@ -1,7 +1,8 @@
-//! A plugin's log lines: bounded, and labelled with the plugin, the operation and the request.
+//! Writes the messages of a plugin (the WebAssembly *guest*) to the gateway's log. Their length and number are
+//! limited, and each line names the plugin, the operation and the request.
 //!
-//! What a plugin prints arrives at the level `debug`. It may contain keys and bodies, so by default
-//! it leaves no trace in the log.
+//! Print statements that a plugin sends through `log.write` arrive at the level `debug`. They may contain keys and
+//! bodies, so by default they leave no trace in the log. Output through frozen WASI is logged as a warning.
 
 use crate::base::bindings::oncegate::plugin::log::Level;
 use crate::base::text::{LOG_BYTES_MAX, log_line, one_line};
@@ -17,6 +18,7 @@ const LINES_MAX: u32 = 16;
 #[derive(Default)]
 pub(crate) struct GuestLog {
     lines: u32,
+    /// Whether a message of this call has already gone to the receiver in `transcript`.
     has_diverted: bool,
     /// The latest error, or the end of the printed output. It explains a trap that follows.
     last_error: String,
@@ -35,7 +37,7 @@ macro_rules! log_at {
 }
 
 impl GuestLog {
-    /// A line that the plugin writes with `log.write`.
+    /// Logs a message that the plugin passes to `log.write`. `current` is the request of the call, if it has one.
     pub(crate) fn write(
         &mut self,
         plugin: &str,
@@ -59,7 +61,7 @@ impl GuestLog {
         }
     }
 
-    /// A line that the plugin prints, with frozen WASI.
+    /// Logs a line that the plugin prints to standard output or standard error, with frozen WASI.
     pub(crate) fn write_output(&mut self, plugin: &str, current: Option<&Request>, line: &str) {
         if !self.divert(current, Level::Debug, &format!("{line}\n")) {
             let (operation, request) = log_fields(current);
@@ -94,7 +96,8 @@ impl GuestLog {
         &self.last_error
     }
 
-    /// Gives a message to the tools for authors. False in a gateway.
+    /// Passes a message to the receiver that a tool for plugin authors has installed (see `transcript`). Returns
+    /// false if there is none, as in a running gateway.
     fn divert(&mut self, current: Option<&Request>, level: Level, text: &str) -> bool {
         let Some(receive) = RECEIVER.get() else { return false };
         let level = match level {

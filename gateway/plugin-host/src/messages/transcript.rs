@@ -1,4 +1,5 @@
-//! Hands a plugin's messages to the tools for authors, which show them instead of logging them.
+//! Lets the tools for plugin authors receive a plugin's log messages, so that they can show them to the author.
+//! Without a receiver, the messages go to the log.
 
 use std::sync::OnceLock;
 
@@ -7,11 +8,11 @@ use std::sync::OnceLock;
 pub struct GuestMessage<'a> {
     /// What the plugin prints has the level `DEBUG`.
     pub level: tracing::Level,
-    /// Unchanged, so it may be long and have control characters.
+    /// The plugin's text, unchanged. It may be long and have control characters.
     pub text: &'a str,
     /// Whether it is the first message of a call. A `configure` before the call counts as part of it.
     pub is_first: bool,
-    /// False in `configure`, `ask` and `judge`.
+    /// Whether the call is about a request. False in the exports `configure`, `ask` and `judge`.
     pub has_request: bool,
 }
 

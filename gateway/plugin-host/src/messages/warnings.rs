@@ -1,7 +1,7 @@
-//! Warnings about mistakes of a plugin's author.
+//! Collects warnings about mistakes in a plugin's code, such as reading the body without declaring that.
 //!
-//! The plugin gets an error for such a mistake, and usually reports it as something else: "must be
-//! a JSON object". The host knows the real cause, and logs it once.
+//! The host function returns an error for such a mistake, and the plugin usually reports it as something else, such
+//! as "must be a JSON object". The host knows the real cause, and logs it once.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -82,11 +82,13 @@ impl fmt::Display for Warning {
 #[derive(Default)]
 pub(crate) struct Warnings {
     list: Mutex<Vec<Warning>>,
-    /// For each of [`Message::ALL`]. The released [`Warning`] has no variant for this.
+    /// For each of [`Message::ALL`], whether the plugin has read only the beginning of such a body (see
+    /// `cut_read`). This is kept apart, because [`Warning`] is a released enum and cannot gain a variant.
     cut_reads: [AtomicBool; 2],
 }
 
 impl Warnings {
+    /// Logs and keeps a warning, unless it is a duplicate or the list is full.
     pub(crate) fn add(&self, plugin: &str, warning: Warning) {
         let mut known = self.lock();
         if known.len() >= WARNINGS_MAX || known.iter().any(|known| known.repeats(&warning)) {
@@ -97,7 +99,7 @@ impl Warnings {
             Warning::RetentionCut { operation, asked, max } => {
                 tracing::warn!(plugin, operation, ?asked, ?max, rule, "a mistake in a plugin");
             }
-            // A pointer may hold what a client sent.
+            // The pointer is not logged, because it may hold what a client sent.
             Warning::BodyNotDeclared | Warning::BadPointer(_) => {
                 tracing::warn!(plugin, rule, "a mistake in a plugin");
             }

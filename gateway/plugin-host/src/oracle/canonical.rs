@@ -1,4 +1,7 @@
-//! Strict JSON as a tree, and its canonical text.
+//! Test oracle (see `oracle.rs`): parses strict JSON into a tree, and writes its canonical text.
+//!
+//! The canonical text has no white space, sorted fields, and one spelling for each string and number. So equal JSON
+//! values get equal hashes.
 
 use std::cmp::Ordering;
 use std::fmt::Write as _;
@@ -19,7 +22,8 @@ pub(crate) enum Json {
     String(Box<str>),
     Array(Vec<Json>),
     Object(Vec<(Box<str>, Json)>),
-    /// A value without a canonical form, and the text that stands for it. [`Json::parse`] makes none.
+    /// A value without a canonical form, such as `NaN`, and the placeholder text that stands for it. Only
+    /// `lenient_json` makes these, and [`Json::parse`] never does.
     Opaque(Flaw, Box<str>),
 }
 
@@ -237,7 +241,8 @@ fn write_escaped(text: &str, out: &mut String) {
     }
 }
 
-/// The final text of a number token.
+/// The canonical text of a number. It is written as ECMAScript writes a double if that keeps the exact value, and
+/// otherwise with all its digits.
 pub(crate) fn number(token: &str) -> Result<String, JsonError> {
     let exact = Decimal::parse(token).ok_or(JsonError::NotJson)?;
     if exact.digits.is_empty() {
@@ -275,15 +280,15 @@ impl Decimal {
             None => (false, mantissa),
         };
         let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-        let all = [whole, fraction].concat();
-        if all.is_empty() || !all.bytes().all(|byte| byte.is_ascii_digit()) {
+        let all_digits = [whole, fraction].concat();
+        if all_digits.is_empty() || !all_digits.bytes().all(|byte| byte.is_ascii_digit()) {
             return None;
         }
-        let significant = all.trim_end_matches('0');
-        let dropped = all.len() - significant.len();
+        let significant = all_digits.trim_end_matches('0');
+        let trailing_zeros = all_digits.len() - significant.len();
         let exponent = exponent
             .checked_sub(i64::try_from(fraction.len()).ok()?)?
-            .checked_add(i64::try_from(dropped).ok()?)?;
+            .checked_add(i64::try_from(trailing_zeros).ok()?)?;
         let digits = significant.trim_start_matches('0').to_owned();
         if digits.is_empty() {
             return Some(Self { negative: false, digits, exponent: 0 });

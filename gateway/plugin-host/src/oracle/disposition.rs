@@ -1,4 +1,5 @@
-//! The field name of a part.
+//! Test oracle (see `oracle.rs`): reads the field name from the `Content-Disposition` header of one part of a
+//! multipart form.
 
 /// The `name` of `form-data; name="f"; filename="x"`. `None` if servers could disagree about it.
 pub(crate) fn field_name(disposition: &[u8]) -> Option<String> {
@@ -8,6 +9,8 @@ pub(crate) fn field_name(disposition: &[u8]) -> Option<String> {
     if !kind.trim().eq_ignore_ascii_case("form-data") {
         return None;
     }
+    // Some servers treat a backslash in a quoted value as an escape, and others do not. If both ways can parse the
+    // header, they must find the same single name.
     let readings = [false, true].map(|has_escapes| names(rest, has_escapes));
     let mut readings = readings.into_iter().flatten();
     let first = readings.next()?;
@@ -15,7 +18,8 @@ pub(crate) fn field_name(disposition: &[u8]) -> Option<String> {
     (readings.all(|other| other == first) && !name.contains('"')).then(|| name.to_owned())
 }
 
-/// The values of the parameter `name`, as written. `None` if `rest` is no list of parameters.
+/// The values of the parameter `name`, as written. `None` if `rest` is not a list of parameters. With
+/// `has_escapes`, a quote after a backslash does not end a value.
 fn names(mut rest: &str, has_escapes: bool) -> Option<Vec<&str>> {
     let mut names = Vec::new();
     while !rest.trim_start().is_empty() {

@@ -1,4 +1,4 @@
-//! Forms as lists of fields.
+//! Test oracle (see `oracle.rs`): parses URL-encoded and multipart forms into lists of fields.
 
 use bytes::Bytes;
 use mime::Mime;
@@ -11,19 +11,19 @@ const PART_HEADERS_MAX: usize = 16;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Field {
-    /// Decoded.
+    /// The decoded name.
     pub(crate) name: String,
     /// In a multipart form: the part's raw headers, which include a file's name. In a
     /// URL-encoded form: a name that is not UTF-8.
     pub(crate) head: Option<Bytes>,
-    /// Decoded, or the content of a part.
+    /// The decoded value, or the content of a part.
     pub(crate) value: Bytes,
     /// Whether 0.2.0 and earlier could not parse this field, and so found no form at all.
     pub(crate) is_unknown_to_0_2: bool,
 }
 
-/// The fields in order, if the body is a form by its `Content-Type`. Stored records depend on where
-/// this fails, so never change it.
+/// The fields in order, if the body is a form by its `Content-Type`. Never change which bodies this refuses: the
+/// keys and fingerprints of stored records depend on that.
 pub(crate) fn fields(content_type: &str, body: &Bytes) -> Option<Vec<Field>> {
     let media: Mime = content_type.parse().ok()?;
     match media.type_() {
@@ -107,7 +107,8 @@ fn part_field(body: &Bytes, part: &[u8]) -> Option<Field> {
     })
 }
 
-/// The field name as 0.2.0 finds it. Stored records depend on where this fails, so never change it.
+/// The field name as release 0.2.0 finds it. Never change which headers this refuses: the keys and fingerprints of
+/// stored records depend on that.
 pub(crate) fn name_by_0_2(disposition: &[u8]) -> Option<String> {
     let text = std::str::from_utf8(disposition).ok()?;
     let (kind, parameters) = text.split_once(';')?;

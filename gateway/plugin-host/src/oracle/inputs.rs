@@ -1,4 +1,7 @@
-//! Generated bodies, with every kind of flaw. They have few names, so that names repeat and pointers match.
+//! Proptest strategies for the tests that compare the current parsers with the oracle (see `oracle.rs`).
+//!
+//! They generate JSON bodies and forms, both valid ones and ones with every kind of flaw. Field names come from a
+//! small set, so that names often repeat and generated JSON pointers often find a value.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -7,13 +10,16 @@ use proptest::string::bytes_regex;
 
 type Generated = BoxedStrategy<Vec<u8>>;
 
+/// A regular expression for one step of a JSON pointer. It also generates field names.
 const STEP: &str = "a|b|c|0|1|2|01||é|\n|\"|😀|\u{fb33}|\u{fffd}|long-name-[ab]|~1";
+/// A regular expression for a valid piece of a JSON string: plain text, or an escape.
 const CHARACTER: &str = r#"[ -!#-\[\]-~]|[a-z]{7}|[é€😀\x7f\u{e000}\u{fb33}\u{fffd}]|\\["\\/bfnrt]|\\u00[0-7][0-9a-fA-F]|\\u[0ceEf][0-9a-f]{3}|\\ud83d\\uDE00"#;
 
 pub(super) fn pointers() -> impl Strategy<Value = String> {
     vec(prop_oneof!["[ab01]", STEP], 1..4).prop_map(|steps| format!("/{}", steps.join("/")))
 }
 
+/// JSON numbers, including those at the limits of a double's precision and of a 64-bit exponent.
 pub(super) fn numbers() -> Generated {
     prop_oneof![
         matching(r"-?(0|[1-9][0-9]{0,8})(\.[0-9]{1,9}0{0,3})?"),
@@ -27,8 +33,10 @@ pub(super) fn numbers() -> Generated {
     .boxed()
 }
 
+/// JSON text. Some of it has repeated names, invalid strings, `NaN`, or a depth near the nesting limit of 128.
 pub(super) fn json() -> Generated {
     let string = matching(&format!(r#""({CHARACTER}){{0,6}}""#));
+    // A string with half a surrogate pair, or with bytes that are not UTF-8.
     let flawed = matching(&format!(
         r#""({CHARACTER}){{0,5}}(\\ud83d|\\udc00|\\udbff|(?-u:\xff|\xed\xa0\x80)){{1,2}}({CHARACTER})?""#
     ));
@@ -60,7 +68,7 @@ pub(super) fn json() -> Generated {
             ),
         ]
     });
-    // Near the end of a body, the writer does not take its short ways.
+    // The writer of canonical text does not use its fast paths near the end of a body, so some bodies get padding.
     damaged(
         joined([matching("[ \n\u{feff}]?|"), value.boxed(), matching("| {48}")]),
         b"\"\\[]{},:-0.e \0\x01",
@@ -89,6 +97,7 @@ pub(super) fn forms() -> impl Strategy<Value = (String, Vec<u8>)> {
     ]
 }
 
+/// Values of a `Content-Disposition` header, with unusual quoting and parameters.
 pub(super) fn dispositions() -> Generated {
     let value =
         r#"[aB]?|utf-8|[ -~]|(?-u:\xe2\x82)\u{a0}?|"([ab;="\\ \té]|(?-u:\xff|\xf0\x9f)){0,3}" ?"#;
@@ -97,6 +106,7 @@ pub(super) fn dispositions() -> Generated {
     damaged(matching(&line), b"\";= \t")
 }
 
+/// Byte strings that match a regular expression.
 fn matching(pattern: &str) -> Generated {
     bytes_regex(pattern).expect("a pattern").boxed()
 }
@@ -109,7 +119,8 @@ fn enclosed(open: &str, children: &[Vec<u8>], close: &str) -> Vec<u8> {
     [open.as_bytes(), &children.join(&b','), close.as_bytes()].concat()
 }
 
-/// In a third of the inputs, one byte is inserted, replaced or removed, or the rest is cut off.
+/// In a third of the inputs, one byte is inserted, replaced or removed, or the rest is cut off. A new byte is
+/// either random, or one of `likely`, which has the delimiters of the format.
 fn damaged(inputs: Generated, likely: &'static [u8]) -> Generated {
     let damage = (0..12, any::<Index>(), prop_oneof![any::<u8>(), select(likely)]);
     let apply = |(mut text, (kind, place, byte)): (Vec<u8>, (i32, Index, u8))| {

@@ -1,4 +1,7 @@
-//! JSON with flaws as a tree.
+//! Test oracle (see `oracle.rs`): parses JSON that the strict parser refuses, but that common parsers accept.
+//!
+//! Examples are a byte order mark, `NaN` and repeated field names. A value with such a *flaw* has no canonical
+//! text. It becomes an *opaque* value, which is a hash of the flaw and of the value's text.
 
 use oncegate_core::hex;
 use sha2::{Digest, Sha256};
@@ -11,7 +14,7 @@ const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 /// What Python's `json` writes and reads for numbers that JSON lacks.
 const NOT_FINITE: [&[u8]; 3] = [b"NaN", b"Infinity", b"-Infinity"];
 
-/// The name of a member whose own name has half a surrogate pair. Its value is opaque, and covers
+/// Replaces a field name that has half a surrogate pair. The field's value becomes opaque, and its hash includes
 /// the real name.
 const UNWRITABLE_NAME: &str = "\u{fffd}";
 
@@ -78,14 +81,15 @@ impl Reader<'_> {
         if let Json::String(name) = &name {
             return Some((name.clone(), value));
         }
-        // A parser that drops invalid bytes could take this name for that of the key.
+        // A name that is not UTF-8 is refused: a parser that drops invalid bytes could mistake it for the name of
+        // the field that holds the key.
         (name.flaw() == Some(Flaw::Unwritable)).then_some(())?;
         let both = Json::Array(vec![name, value]).to_text();
         Some((UNWRITABLE_NAME.into(), opaque(Flaw::Unwritable, both.as_bytes())))
     }
 }
 
-/// `None` for a control character or an unknown escape.
+/// Parses a string with its quotes. `None` for a control character or an unknown escape.
 fn string(quoted: &[u8]) -> Option<Json> {
     let content = quoted.get(1..quoted.len() - 1)?;
     let mut bytes = content.iter();
@@ -127,7 +131,8 @@ fn each_name_once(mut members: Vec<Member>) -> Vec<Member> {
     unique
 }
 
-/// No canonical text begins with `?`.
+/// The placeholder for a flawed value: `?` and a hash. It cannot equal a valid value, because no canonical text
+/// begins with `?`.
 fn opaque(flaw: Flaw, written: &[u8]) -> Json {
     let digest = Sha256::new().chain_update([flaw as u8]).chain_update(written).finalize();
     Json::Opaque(flaw, format!("?{}", hex(&digest)).into())

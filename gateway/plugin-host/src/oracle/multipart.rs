@@ -1,10 +1,10 @@
-//! The parts of a multipart body.
+//! Test oracle (see `oracle.rs`): splits a multipart body into its parts, each with its headers.
 
 use memchr::memmem;
 use mime::Mime;
 
-/// The parts of a multipart body that has nothing else, in order. Stored records depend on where
-/// this fails, so never change it.
+/// The parts in order. `None` if the body has any text before the first boundary, or more than a line break after
+/// the last. Never change which bodies this refuses: the keys and fingerprints of stored records depend on that.
 pub(crate) fn parts<'a>(content_type: &str, body: &'a [u8]) -> Option<Vec<&'a [u8]>> {
     split(body, &delimiter(content_type)?)
 }
@@ -21,8 +21,8 @@ pub(crate) fn lenient_parts<'a>(content_type: &str, body: &'a [u8]) -> Option<Ve
     let mut parts = Vec::new();
     loop {
         if let Some(epilogue) = rest.strip_prefix(b"--") {
-            let is_apart = epilogue.first().is_none_or(u8::is_ascii_whitespace);
-            return (is_apart && memmem::find(epilogue, boundary).is_none()).then_some(parts);
+            let ends_cleanly = epilogue.first().is_none_or(u8::is_ascii_whitespace);
+            return (ends_cleanly && memmem::find(epilogue, boundary).is_none()).then_some(parts);
         }
         let padding = rest.iter().take_while(|byte| matches!(byte, b' ' | b'\t')).count();
         let part = rest[padding..].strip_prefix(b"\r\n")?;
@@ -40,6 +40,7 @@ fn delimiter(content_type: &str) -> Option<Vec<u8>> {
     }
     let boundary = media.get_param(mime::BOUNDARY)?;
     let boundary = boundary.as_str();
+    // RFC 2046 allows 1 to 70 characters.
     if boundary.is_empty() || boundary.len() > 70 {
         return None;
     }

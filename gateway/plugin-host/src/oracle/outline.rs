@@ -1,4 +1,6 @@
-//! The positions of values in JSON text.
+//! Test oracle (see `oracle.rs`): finds the byte range of a value in JSON text, without parsing the whole document.
+//!
+//! The *outline* of a text has the ranges of the children of each array and object through which a pointer has led.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;

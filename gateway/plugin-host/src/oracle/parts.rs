@@ -1,4 +1,7 @@
-//! The entries of the parts that parse a request, and their framing.
+//! Test oracle (see `oracle.rs`): resolves *parts*, the inputs of keys and fingerprints, with the old parsers.
+//!
+//! A part, such as "the form field `id`", resolves to *entries*, each a tag and a value. Only the parts that parse
+//! the body or the query are covered. The current implementation is in the crate's own `parts.rs`.
 
 use std::borrow::Cow;
 
@@ -11,7 +14,7 @@ use super::{lenient_json, multipart};
 use crate::request::{Parsers, Request};
 use crate::{JsonList, Part, Resolved};
 
-/// `None` for a part that parses nothing.
+/// The entries of a part. `None` for a part that needs no parser.
 pub(crate) fn resolve(part: &Part, request: &Request) -> Option<Vec<Resolved>> {
     let mut out = Vec::new();
     let of_json = |tag: &str, text: &dyn Fn(&Json) -> Option<String>| match json(request) {
@@ -57,6 +60,7 @@ pub(crate) fn resolve(part: &Part, request: &Request) -> Option<Vec<Resolved>> {
     Some(out)
 }
 
+/// Passes to `sink` the bytes that are hashed for these entries: the format's version, and then each entry.
 pub(crate) fn frame(resolved: &[Resolved], sink: impl FnMut(&[u8])) {
     let mut framer = Framer::new(sink);
     framer.part("parts", Some(&[1]));
@@ -82,7 +86,7 @@ pub(crate) fn fields(request: &Request) -> Option<(Vec<Field>, bool)> {
     }
 }
 
-/// The parts, and whether they needed the lenient parser.
+/// The parts of a multipart body, and whether they needed the lenient parser.
 pub(crate) fn parts(request: &Request) -> Option<(Vec<&[u8]>, bool)> {
     let kind = request.content_type()?;
     let body = &request.body;
@@ -96,6 +100,7 @@ pub(crate) fn pointer(text: &str) -> Pointer {
     Pointer::parse(text).expect("a pointer")
 }
 
+/// Runs a lenient parser, unless the request is to be read as an earlier release read it.
 fn leniently<T>(request: &Request, parse: impl FnOnce() -> Option<T>) -> Option<T> {
     (request.cache.parsers == Parsers::Current).then(parse)?
 }
@@ -138,7 +143,7 @@ fn each<V: AsRef<[u8]>>(
     }
 }
 
-/// The raw body, under a tag that no parsed form has.
+/// The entry for a body that cannot be parsed: its raw bytes, under a tag that no parsed body has.
 fn unparsed(tag: &str, request: &Request) -> Resolved {
     Resolved { tag: format!("unparsed:{tag}").into(), value: Some(request.body.clone()) }
 }
@@ -169,7 +174,7 @@ fn form_field(name: &str, request: &Request, out: &mut Vec<Resolved>) {
     }
 }
 
-/// The names are part of the tag.
+/// The entries of a form without the fields in `left_out`. The names of those fields are part of the tag.
 fn form_without(left_out: &[String], request: &Request, out: &mut Vec<Resolved>) {
     let mut names: Vec<&str> = left_out.iter().map(String::as_str).collect();
     names.sort_unstable();

@@ -1,4 +1,5 @@
-//! Validates a plugin's decision. A [`Decision`] obeys every rule of the interface.
+//! Validates the result of a plugin's export `derive`, which decides whether a request is protected, and by which
+//! key. The `wire` types are what the plugin returned. A [`Decision`] obeys every rule of the plugin interface.
 //!
 //! Clients influence some of a plugin's output: a key, a message that quotes a header, a retention.
 //! A client must not be able to make a plugin fail through these. So messages are truncated and
@@ -20,9 +21,10 @@ use crate::parts::json_list::JsonList;
 const MESSAGE_BYTES_MAX: usize = 512;
 const CODE_BYTES_MAX: usize = 64;
 
-/// Parts of one decision: key, fingerprint and scope together.
+/// The most parts (inputs such as a header or a JSON field, see `parts`) in one decision: key, fingerprint and
+/// scope together.
 const PARTS_MAX: usize = 64;
-/// Those of them that are made from the body; each may cost as much as the body is long.
+/// The most parts that read the body. The cost of each can grow with the length of the body.
 const BODY_PARTS_MAX: usize = 16;
 
 /// What to do with one request.
@@ -51,7 +53,8 @@ pub struct Tracking {
     pub retention: Option<Duration>,
     /// Printable, for logs and traces.
     pub attributes: Vec<(String, String)>,
-    /// How an earlier record may identify the same request; see [`OR`].
+    /// The key, fingerprint and scope under which an earlier version of the plugin may have stored the same
+    /// request; see [`OR`].
     pub other: Option<Box<Tracking>>,
 }
 
@@ -86,7 +89,7 @@ impl Refusal {
         let detail = match error {
             KeyError::Empty => "The key is empty.".into(),
             KeyError::TooLong(_) => format!("The key is too long: {error}."),
-            // Everything before it is ASCII, so bytes are characters.
+            // All bytes before `at` are ASCII, so the byte offset is also the position of the character.
             KeyError::NotPrintableAscii(at) => format!(
                 "Character {} of the key is not printable ASCII: no accents, umlauts or control characters.",
                 at + 1
@@ -97,7 +100,7 @@ impl Refusal {
 }
 
 impl DeriveError {
-    /// The refusal of a client's key that breaks the rules for keys.
+    /// Turns the error for an invalid key from the client into a refusal with status 400.
     ///
     /// # Errors
     /// Any other failure, unchanged.
@@ -147,7 +150,7 @@ pub(crate) fn invalid_output<T>(rule: impl Into<String>) -> Result<T, DeriveErro
 }
 
 fn accept_refusal(refusal: wire::Refusal) -> Result<Refusal, DeriveError> {
-    // Its attributes have no meaning yet.
+    // The attributes of a refusal have no meaning yet.
     let wire::Refusal { status, code, detail, attributes: _ } = refusal;
     if !(400..=499).contains(&status) {
         return invalid_output(format!("a refusal must have status 400 to 499, not {status}"));
@@ -197,8 +200,8 @@ pub(crate) fn accept_attributes(attributes: Vec<(String, String)>) -> Vec<(Strin
 /// nothing else bounds that work.
 fn check_part_count(tracking: &Tracking) -> Result<(), DeriveError> {
     let alternatives = [Some(tracking), tracking.other.as_deref()].into_iter().flatten();
-    let all = alternatives.flat_map(Tracking::parts);
-    let (count, of_body) = all.fold((0, 0), |(count, of_body), part| {
+    let parts = alternatives.flat_map(Tracking::parts);
+    let (count, of_body) = parts.fold((0, 0), |(count, of_body), part| {
         (count + 1, of_body + usize::from(part.reads_body()))
     });
     if count > PARTS_MAX {
@@ -214,6 +217,7 @@ fn check_part_count(tracking: &Tracking) -> Result<(), DeriveError> {
     Ok(())
 }
 
+/// The value for new records, and the value for earlier records if the plugin has listed one after `OR`.
 type WithAlternative<T> = (T, Option<T>);
 
 fn accept_key(
@@ -296,7 +300,8 @@ fn convert_part(part: wire::Part) -> Result<Part, DeriveError> {
         wire::Part::Other((kind, argument)) => match JsonList::read(&kind, &argument) {
             Some(Ok(list)) => Part::JsonList(list),
             Some(Err(error)) => return invalid_output(error.to_string()),
-            // Skipping it would make requests equal that the plugin tells apart.
+            // Skipping an unknown part would give equal keys or fingerprints to requests that the plugin tells
+            // apart.
             None => {
                 return invalid_output(format!(
                     "it uses a part of a kind that this gateway does not know: {kind:?}"
@@ -337,7 +342,7 @@ pub(crate) fn attributes_size(attributes: &[(String, String)]) -> usize {
 }
 
 fn parts_size(parts: &[wire::Part]) -> usize {
-    let one = |part: &wire::Part| match part {
+    let part_size = |part: &wire::Part| match part {
         wire::Part::Text(text)
         | wire::Part::PathParam(text)
         | wire::Part::QueryParam(text)
@@ -359,7 +364,7 @@ fn parts_size(parts: &[wire::Part]) -> usize {
         | wire::Part::BodyJson
         | wire::Part::BodyMultipart => 0,
     };
-    parts.iter().map(|part| 1 + one(part)).sum()
+    parts.iter().map(|part| 1 + part_size(part)).sum()
 }
 
 #[cfg(test)]

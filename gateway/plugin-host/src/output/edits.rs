@@ -1,4 +1,7 @@
-//! Validates the edits that `adapt` returns, and applies them to a message.
+//! Validates the edits that a plugin's export `adapt` returns, and applies them to a message.
+//!
+//! With `adapt`, a protocol plugin fits a stored response to the retry that gets it, for example by replacing the
+//! JSON-RPC id. A *message* is a whole response, or one event of a stream.
 //!
 //! Every edit of the body becomes a range of the original and its replacement. The message is then
 //! copied once, however many edits there are.
@@ -14,9 +17,9 @@ use crate::output::decision::{check_size, invalid_output};
 use crate::output::response_headers::HeaderCheck;
 use crate::request::Answer;
 
-/// Edits of one message.
+/// The most edits of one message.
 const EDITS_MAX: usize = 10_000;
-/// Their pointers and replacements together.
+/// The most bytes in the pointers and replacements of all body edits together.
 const EDIT_BYTES_MAX: usize = 1024 * 1024;
 
 /// A message and its head after a plugin's edits.
@@ -128,6 +131,7 @@ fn byte_span(body: &[u8], offset: u64, length: u64) -> Result<Span, DeriveError>
     }
 }
 
+/// A copy of `body` in which each range is replaced by its bytes. Overlapping ranges are an error.
 fn spliced(body: &[u8], mut splices: Vec<(Span, Vec<u8>)>) -> Result<Bytes, DeriveError> {
     // A stable sort: insertions at one offset keep their order.
     splices.sort_by_key(|(span, _)| (span.start, span.end));

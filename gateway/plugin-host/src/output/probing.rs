@@ -1,5 +1,7 @@
-//! The input and output of a plugin's probe, and the validation of its request. The server sends
-//! the request; this crate never does.
+//! The input and output of a plugin's exports `ask` and `judge`, and the validation of the request from `ask`.
+//!
+//! A *probe* asks the upstream whether a request with an unknown outcome was executed. `ask` builds the probe's
+//! request, and `judge` interprets the response. The server sends the request; this crate never does.
 
 use http::header::{
     AUTHORIZATION, CONNECTION, CONTENT_LENGTH, COOKIE, HOST, PROXY_AUTHORIZATION, TE, TRAILER,
@@ -58,11 +60,11 @@ pub struct ProbeRequest {
 /// The outcome that a probe found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Finding {
-    /// It was executed.
+    /// The request was executed.
     Completed,
-    /// It was not, and will not be.
+    /// The request was not executed, and will not be.
     NeverHappened,
-    /// The response does not show it.
+    /// The response does not show whether the request was executed.
     Unknown,
 }
 

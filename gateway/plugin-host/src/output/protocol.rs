@@ -1,5 +1,7 @@
-//! The input and output of a protocol plugin's exports, and their validation. `edits` has the
-//! output of `adapt`.
+//! The input and output of a protocol plugin's exports, and their validation.
+//!
+//! A *protocol plugin* teaches the gateway a protocol on top of HTTP, such as JSON-RPC. `ProtocolExports` lists its
+//! four exports. The output of `adapt` is validated in `edits`.
 
 use std::time::Duration;
 
@@ -12,21 +14,21 @@ use crate::base::error::DeriveError;
 use crate::output::decision::{accept_attributes, attributes_size, check_size, invalid_output};
 use crate::output::response_headers::HeaderCheck;
 
-/// The body of a refusal. One for a batch repeats the error for each call.
+/// The largest body of a refusal. It is large because the refusal of a batch repeats the error for each call.
 const RESPONSE_BYTES_MAX: usize = 1024 * 1024;
-/// The result of `remember`, which is stored with each answer.
+/// The largest result of `remember`, which is stored with each response.
 pub(crate) const REMEMBERED_BYTES_MAX: usize = 64 * 1024;
 
 /// Which exports of the world `protocol` a plugin has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProtocolExports {
-    /// It says what the upstream's messages mean.
+    /// `interpret` says what a message of the upstream means for the key.
     pub interpret: bool,
-    /// It writes refusals.
+    /// `refuse` writes the gateway's refusals in the client's protocol.
     pub refuse: bool,
-    /// It stores something of the first request.
+    /// `remember` extracts from the first request what `adapt` will need.
     pub remember: bool,
-    /// It edits replays.
+    /// `adapt` edits a replayed response so that it fits the retry.
     pub adapt: bool,
 }
 

@@ -5,9 +5,9 @@ use http::{HeaderName, HeaderValue};
 use crate::base::error::DeriveError;
 use crate::output::decision::invalid_output;
 
-/// Header lines in one output of a plugin.
+/// The most header lines in one output of a plugin.
 const LINES_MAX: usize = 64;
-/// Their names and values together.
+/// The most bytes in the names and values of those lines together.
 const BYTES_MAX: usize = 16 * 1024;
 
 /// Framing and hop-by-hop headers (RFC 9110, 7.6.1).

@@ -1,4 +1,7 @@
-//! Validates the result of a plugin's `settle`.
+//! Validates the result of a plugin's export `settle`.
+//!
+//! `settle` says what the upstream's response means for the key: the outcome is final and is stored, the key is
+//! released so that a retry runs again, or the outcome is unknown.
 
 use std::time::Duration;
 

@@ -1,4 +1,8 @@
-//! Resolved parts, as the gateway hashes them.
+//! Hashes the values from which a key, scope or fingerprint is made.
+//!
+//! Each *part* of a request (see `parts`) resolves to *entries*: a tag, such as `header:x-tenant`, and a value.
+//! Entries are *framed* for hashing: tag and value are each preceded by their length, so that different lists of
+//! entries never give the same bytes.
 //!
 //! A form has two entries for each field, and canonical JSON can be twenty times as long as its body. So
 //! what comes from a body is not listed or copied here. It is produced piece by piece while it is hashed.
@@ -17,11 +21,11 @@ use crate::body::form::Form;
 use crate::body::multipart::Parts;
 use crate::body::yielding;
 
-/// Changes when the same parts would hash differently.
+/// The version of the hashed format. It must change if the same parts would hash differently.
 const VERSION: u8 = 1;
 /// Short pieces are collected up to this size, because each call of a hash function has a fixed cost.
 const BUFFER_BYTES: usize = 512;
-/// The entries of a usual fingerprint.
+/// The number of entries in a usual fingerprint, for the first allocation.
 const ENTRIES_USUAL: usize = 6;
 
 /// One entry of what is hashed.
@@ -37,7 +41,7 @@ pub struct Resolved {
 #[derive(Default)]
 pub struct Entries(Vec<(Cow<'static, str>, Source)>);
 
-/// Where the entries under one tag come from.
+/// Where the entries under one tag come from. A parsed body is kept as it is until it is hashed.
 pub(crate) enum Source {
     Bytes(Option<Bytes>),
     Json(Arc<Json>, Pointer),
@@ -64,7 +68,8 @@ pub struct Hasher {
     buffer: Vec<u8>,
 }
 
-/// Entries hold whole bodies. Without SHA instructions, AWS-LC uses vector instructions, and `sha2` does not.
+/// The running hash. It uses AWS-LC, because entries hold whole bodies: on a CPU without SHA instructions, AWS-LC
+/// uses vector instructions, and the crate `sha2` does not.
 enum State {
     Plain(aws_lc_rs::digest::Context),
     Keyed(Box<aws_lc_rs::hmac::Context>),
@@ -99,10 +104,10 @@ impl Entries {
 
     /// Lists the entries, to show them. The list can be a hundred times as large as the body.
     pub fn into_resolved(self) -> Vec<Resolved> {
-        let mut all = Vec::with_capacity(self.0.len());
+        let mut resolved = Vec::with_capacity(self.0.len());
         for (tag, source) in self.0 {
             if let Source::Bytes(value) = source {
-                all.push(Resolved { tag, value });
+                resolved.push(Resolved { tag, value });
                 continue;
             }
             source.for_each(&tag, &mut |tag, value| {
@@ -111,15 +116,16 @@ impl Entries {
                     value.write(|piece| bytes.extend_from_slice(piece));
                     bytes.into()
                 });
-                all.push(Resolved { tag: tag.to_owned().into(), value });
+                resolved.push(Resolved { tag: tag.to_owned().into(), value });
             });
         }
-        all
+        resolved
     }
 }
 
 impl Source {
-    /// A count comes before the parts or fields, so that a form without any differs from an absent one.
+    /// Calls `each` for every entry of this source. For a whole form, the number of its parts or fields comes
+    /// first, so that an empty form differs from an absent one.
     fn for_each(&self, tag: &str, each: &mut dyn FnMut(&str, Option<Value<'_>>)) {
         match self {
             Self::Bytes(bytes) => each(tag, bytes.as_deref().map(Value::from)),
@@ -137,14 +143,15 @@ impl Source {
                 named.for_each(|field| each(tag, Some(Value::from(&*field.value()))));
             }
             Self::FormWithout(form, names) => {
-                let kept =
+                let remaining_fields =
                     || form.fields().filter(|field| !names.iter().any(|name| field.is_named(name)));
-                let count = if names.is_empty() { form.count() } else { kept().count() };
+                let count =
+                    if names.is_empty() { form.count() } else { remaining_fields().count() };
                 each(tag, Some(count.to_string().as_bytes().into()));
                 let [name, head, value] =
                     [":name", ":head", ":value"].map(|suffix| [tag, suffix].concat());
                 let mut buffer = Vec::new();
-                for field in kept() {
+                for field in remaining_fields() {
                     let (label, is_name) = field.label(&mut buffer);
                     each(if is_name { &name } else { &head }, Some(label.into()));
                     each(&value, Some(Value::from(&*field.value())));

@@ -1,4 +1,5 @@
-//! A JSON array as one part: ordered or unordered, with whole elements or chosen values of each.
+//! The part `json-list` or `json-set`: a JSON array as an input of a key or fingerprint. The array is ordered or
+//! unordered, and either whole elements count or only chosen values of each.
 //!
 //! A shopping cart is the same cart in any order. Without this part, a plugin would need its own
 //! JSON parser to express that.
@@ -21,8 +22,10 @@ pub struct JsonList {
 }
 
 impl JsonList {
-    /// Reads the argument of a part of this kind: a JSON pointer to the list, or a JSON array of it and
-    /// of pointers into each element. `None` for another kind.
+    /// Parses a plugin's part of the kind `json-list` (ordered) or `json-set` (unordered). `None` for another kind.
+    ///
+    /// `argument` is a JSON pointer to the list, such as `/items`. It may also be a JSON array of that pointer and
+    /// of pointers into each element, such as `["/items", "/sku", "/count"]`.
     pub(crate) fn read(kind: &str, argument: &str) -> Option<Result<Self, PartError>> {
         let ordered = match kind {
             "json-list" => true,
@@ -60,6 +63,7 @@ impl JsonList {
     }
 }
 
+/// Splits the argument of a part into the pointer to the list and the pointers into each element.
 fn pointers(argument: &str) -> Result<(String, Vec<String>), PartError> {
     if !argument.starts_with('[') {
         return Ok((argument.to_owned(), Vec::new()));

@@ -1,4 +1,5 @@
-//! The error for a malformed part.
+//! The error for a malformed *part*, which is an input of a key, scope or fingerprint, such as a header or a JSON
+//! field.
 
 /// Why a part cannot be resolved: it is not well formed. Nothing in a request causes this.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

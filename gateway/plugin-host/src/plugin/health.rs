@@ -1,7 +1,8 @@
-//! Call statistics of a plugin, by which new policies are rolled back.
+//! Counts the calls and failures of a plugin. The server uses these numbers to decide whether to roll back a new
+//! policy.
 //!
-//! Clients can make a plugin fail, so counts alone do not prove it faulty. On request, the latest
-//! failed calls are kept, so that the caller can try them on another plugin.
+//! Clients can make a plugin fail, so counts alone do not prove it faulty. If the server asks for it, the latest
+//! failed calls are kept, so that it can try them on another plugin.
 
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, RandomState};
@@ -16,8 +17,8 @@ use crate::request::{Answer, Request};
 
 /// Failed calls that are kept.
 const FAILED_CALLS_MAX: usize = 16;
-/// So that one client can neither evict the calls of others nor decide how much work a review
-/// takes.
+/// Failed calls that are kept for one client. So one client can neither evict the calls of others, nor decide how
+/// much work it takes to try the failed calls again.
 const FAILED_CALLS_PER_CLIENT_MAX: usize = 2;
 /// Requests with larger bodies are not kept: a body of unusual size says little about a plugin.
 const BODY_BYTES_MAX: usize = 256 * 1024;
@@ -95,9 +96,9 @@ impl HealthTracker {
         let mut calls = self.lock();
         let Some(calls) = &mut *calls else { return };
         let client = failed.request.client();
-        let same = |call: &FailedCall| call.request.client() == client;
-        if calls.iter().filter(|call| same(call)).count() >= FAILED_CALLS_PER_CLIENT_MAX
-            && let Some(oldest) = calls.iter().position(same)
+        let is_of_client = |call: &FailedCall| call.request.client() == client;
+        if calls.iter().filter(|call| is_of_client(call)).count() >= FAILED_CALLS_PER_CLIENT_MAX
+            && let Some(oldest) = calls.iter().position(is_of_client)
         {
             calls.remove(oldest);
         }

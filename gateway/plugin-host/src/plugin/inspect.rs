@@ -1,4 +1,5 @@
-//! Describes a component for its author, without compiling or running it.
+//! Lists the size, digest, imports and exports of a plugin's WebAssembly component for its author, without
+//! compiling or running it.
 
 #![allow(clippy::wildcard_enum_match_arm, reason = "most sections do not matter here")]
 
@@ -71,6 +72,7 @@ fn imports_and_exports(bytes: &[u8]) -> wasmparser::Result<(Vec<String>, Vec<Str
     let mut validator = Validator::new_with_features(features);
     let mut imports = Vec::new();
     let mut exports = Vec::new();
+    // The nesting depth. Only the imports and exports of the outermost component count.
     let mut depth = 0_u32;
     for payload in Parser::new(0).parse_all(bytes) {
         let payload = payload?;

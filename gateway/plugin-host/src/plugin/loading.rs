@@ -1,8 +1,11 @@
-//! Loads a component: compiles it, reads its manifest, and takes its snapshot.
+//! Loads a plugin's component: compiles it, reads its manifest, and takes its snapshot.
 //!
-//! Where possible, the component is compiled in its instrumented form, which behaves like the
-//! original. So one compilation serves for the first instance, for taking the snapshot, and for the
-//! instances that check the plugin.
+//! The *manifest* is the result of `configure`. The *snapshot* is a copy of the component in its state after
+//! `configure` (see `snapshot`). To take one, the tool wizer must first *instrument* the component, which adds
+//! exports that read its state.
+//!
+//! Where possible, the component is compiled in its instrumented form, which behaves like the original. So one
+//! compilation serves for the first instance, for taking the snapshot, and for the instances that check the plugin.
 
 use std::cell::OnceCell;
 use std::sync::Arc;
@@ -39,10 +42,10 @@ pub(crate) struct LoadedComponent {
 impl Loader {
     pub(crate) async fn run(self) -> Result<LoadedComponent, LoadError> {
         let loader = Arc::new(self);
-        let instruments = loader.runtime.limits.prepares && loader.source.wasi == Wasi::None;
+        let should_instrument = loader.runtime.limits.prepares && loader.source.wasi == Wasi::None;
         // An unusual component can make wizer panic. Then load it without instrumentation.
-        match loader.clone().load_blocking(instruments).await {
-            Err(None) if instruments => loader.load_blocking(false).await,
+        match loader.clone().load_blocking(should_instrument).await {
+            Err(None) if should_instrument => loader.load_blocking(false).await,
             result => result,
         }
         .map_err(|error| {
@@ -54,23 +57,23 @@ impl Loader {
     /// panic.
     async fn load_blocking(
         self: Arc<Self>,
-        instruments: bool,
+        should_instrument: bool,
     ) -> Result<LoadedComponent, Option<LoadError>> {
-        let load = move || Handle::current().block_on(self.load(instruments));
+        let load = move || Handle::current().block_on(self.load(should_instrument));
         spawn_blocking(load).await.map_err(|_| None)?.map_err(Some)
     }
 
-    async fn load(&self, instruments: bool) -> Result<LoadedComponent, LoadError> {
+    async fn load(&self, should_instrument: bool) -> Result<LoadedComponent, LoadError> {
         let Self { runtime, source, digest, .. } = self;
-        // Keep the functions in memory until the snapshot is compiled too.
+        // Keep the compiled functions in memory until the snapshot is compiled, which reuses them.
         let _functions = runtime.catalog.functions(digest);
         let lazy = LazyInstrumented {
-            component: instruments.then_some(&source.bytes),
+            component: should_instrument.then_some(&source.bytes),
             result: OnceCell::new(),
         };
         let key = CatalogKey::Original(*digest, source.wasi);
         let compiled = runtime.catalog.get(key, self.compile(&lazy)).await?;
-        let (manifest, took) = self.first_manifest(&compiled).await?;
+        let (manifest, configure_time) = self.first_manifest(&compiled).await?;
         check_secrets(&manifest, source)?;
         let builder = SnapshotBuilder {
             runtime,
@@ -80,21 +83,25 @@ impl Loader {
             manifest: &manifest,
             component_bytes: source.bytes.len(),
         };
+        // An instance that is reused runs `configure` only once for many calls, so such a plugin gets no snapshot.
         let snapshot = match source.reuse {
             0 | 1 if compiled.is_instrumented => {
-                builder.build(took, || lazy.get().map(|(instrumented, _)| instrumented)).await
+                builder
+                    .build(configure_time, || lazy.get().map(|(instrumented, _)| instrumented))
+                    .await
             }
             _ => None,
         };
         Ok(LoadedComponent { compiled, snapshot, manifest })
     }
 
+    /// Compiles the instrumented form if there is one, and otherwise the original.
     async fn compile(&self, lazy: &LazyInstrumented<'_>) -> Result<CompiledComponent, LoadError> {
         let PluginSource { bytes, wasi, .. } = &self.source;
         let catalog = &self.runtime.catalog;
         let compile = |bytes| catalog.compile(self.digest, bytes, *wasi, Origin::Author);
-        if let Some((_, changed)) = lazy.get() {
-            match compile(changed.clone()).await {
+        if let Some((_, instrumented_bytes)) = lazy.get() {
+            match compile(instrumented_bytes.clone()).await {
                 Ok(compiled) => return Ok(CompiledComponent { is_instrumented: true, ..compiled }),
                 // Report the error for the original component, which its author knows.
                 Err(LoadError::Compile(_)) => {}
@@ -117,9 +124,10 @@ impl Loader {
     }
 }
 
-/// Instruments a component on first use. Usually the catalogue has everything, and it is not
-/// needed.
+/// Instruments a component on first use. If the catalog already has the compiled component and its snapshot, as is
+/// usual, that work is saved.
 struct LazyInstrumented<'a> {
+    /// `None` if the component is not to be instrumented.
     component: Option<&'a Bytes>,
     result: OnceCell<Option<(Instrumented<'a>, Bytes)>>,
 }

@@ -1,8 +1,9 @@
-//! Reads plain keys without running the plugin.
+//! A fast path that reads simple keys from a header, without running the plugin.
 //!
-//! A plugin may declare that a plain value of one header is the key. The host then reads such
-//! values itself, and calls the plugin for all others. That both agree is checked at load and by
-//! the recheck.
+//! With the manifest attribute `key-header`, a plugin declares that a *plain* value of that header is the key. A
+//! plain value is one header line of visible ASCII, bare or in quotes, without escapes or separators. The host
+//! reads such values itself, and calls the plugin for all others. That host and plugin agree is checked at load,
+//! and later for a small share of requests (`Limits::recheck_one_in`).
 
 use std::sync::Arc;
 
@@ -36,7 +37,7 @@ impl PlainKey {
         }
     }
 
-    /// `None` if the plugin must be called.
+    /// The decision for a request with a plain key. `None` if the plugin must be called.
     pub(crate) fn decide(&self, headers: &HeaderMap) -> Option<Decision> {
         let mut lines = headers.get_all(&self.0).iter();
         let line = lines.next().filter(|_| lines.next().is_none())?;

@@ -1,7 +1,8 @@
-//! The calls of a protocol plugin: `interpret`, `refuse`, `remember` and `adapt`.
+//! Calls the exports of a protocol plugin: `interpret`, `refuse`, `remember` and `adapt`.
 //!
-//! A stream causes one call for each event, so these calls reuse instances as `derive` does. Without
-//! the export, each returns its neutral result, and is not counted.
+//! A *protocol plugin* teaches the gateway a protocol on top of HTTP, such as JSON-RPC. A *message* is a whole
+//! response, or one event of a stream. A stream causes one call for each event, so these calls reuse instances as
+//! `derive` does. If the plugin lacks an export, its method returns a neutral result, and the call is not counted.
 
 use std::sync::Arc;
 
@@ -26,7 +27,7 @@ impl Plugin {
         self.compiled.protocol
     }
 
-    /// What one message of the upstream means; `None` if it says nothing.
+    /// What one message of the upstream means for the key; `None` if the message does not show that.
     ///
     /// # Errors
     /// The plugin gave no valid result. The outcome is unknown then.
@@ -57,7 +58,7 @@ impl Plugin {
         Ok(self.write_refusal(request, why).await?.map(WrittenRefusal::into_response))
     }
 
-    /// What [`Plugin::adapt`] will need of this request. It must not be logged.
+    /// Extracts from the first request what [`Plugin::adapt`] will need for replays. The result must not be logged.
     ///
     /// # Errors
     /// The plugin gave no valid result.
@@ -159,7 +160,7 @@ impl Plugin {
         for (name, answer) in &samples::answers() {
             let first = self.interpret(request, answer).await;
             check_agreement(name, first, checker.interpret(request, answer).await)?;
-            // Only a buffered answer is replayed.
+            // Only a buffered response is replayed.
             if answer.body.is_some() {
                 let first = self.adapt(request, answer, replay).await;
                 let second = checker.adapt(request, answer, replay).await;

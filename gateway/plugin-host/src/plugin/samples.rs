@@ -23,8 +23,8 @@ pub(crate) fn check_agreement<T: PartialEq>(
     first: Result<T, DeriveError>,
     second: Result<T, DeriveError>,
 ) -> Result<(), LoadError> {
-    for answer in [&first, &second] {
-        match answer {
+    for result in [&first, &second] {
+        match result {
             Ok(_) | Err(DeriveError::Failed(_)) => {}
             Err(error) => return Err(LoadError::failed(format!("with {name}"), error.clone())),
         }

@@ -1,4 +1,4 @@
-//! Snapshots of components after `configure`.
+//! Takes a snapshot of a plugin's component after `configure`, so that new instances can skip that call.
 //!
 //! Without `reuse`, each call gets a new instance, which must run `configure` first. That is the
 //! same work each time: an eighth of the call for a small plugin without settings, and more with
@@ -31,17 +31,18 @@ use crate::run::instance::Instance;
 use crate::run::runtime::Runtime;
 use crate::run::time_limit::thread_cpu_time;
 
-/// Snapshots of one component. Further configurations get none if their `configure` is quick, so
-/// that the start does not slow down with every route.
+/// The most snapshots of one component, each for another configuration. Further configurations get none if their
+/// `configure` is quick, so that startup does not slow down with every route.
 const SNAPSHOTS_MAX: usize = 4;
-/// For instantiation and `configure` together.
+/// The longest time for instantiation and `configure` together that counts as quick.
 const QUICK_CONFIGURE: Duration = Duration::from_millis(2);
-/// A smaller component, as most in JavaScript are, compiles so quickly that it always gets a snapshot.
+/// From this size on, a component gets no snapshot if it has nothing to prepare. A smaller one, as most in
+/// JavaScript are, compiles so quickly that this test is skipped.
 const LARGE_BYTES: usize = 4 << 20;
 /// The CPU time of a `configure` that does no work. An interpreter needs a millisecond or two for
 /// the page faults of its first call.
 const IDLE_CONFIGURE: Duration = Duration::from_millis(5);
-/// The fastest attempt counts, because the first one finds cold caches.
+/// How often `configure` is timed. The fastest attempt counts, because the first one finds cold caches.
 const ATTEMPTS: usize = 5;
 
 /// The inputs of a snapshot.
@@ -89,7 +90,7 @@ impl<'a> SnapshotBuilder<'a> {
     /// Whether a new instance has nothing to prepare: its memory does not grow, and its `configure`
     /// returns at once. A Go plugin fails this test, because its runtime allocates a heap at startup.
     async fn is_initialised(&self) -> bool {
-        // A plugin is loaded on a single thread.
+        // The thread's CPU time can be used across `await`, because a plugin is loaded on a single thread.
         let cpu_time = || thread_cpu_time().unwrap_or_default();
         for _ in 0..ATTEMPTS {
             let Ok(mut instance) = self.runtime.instance(self.compiled, self.environment).await
@@ -109,6 +110,7 @@ impl<'a> SnapshotBuilder<'a> {
         false
     }
 
+    /// Runs `configure` in a new instance, writes its state into a copy of the component, and compiles that copy.
     async fn take(&self, instrumented: &Instrumented<'_>) -> Result<CompiledComponent, String> {
         let failed = |error: DeriveError| error.to_string();
         let instance = self.runtime.instance(self.compiled, self.environment).await;

@@ -3,7 +3,7 @@
 //! A client that compresses each attempt again sends different bytes for the same content: gzip
 //! writes the time into its header. The upstream still gets the original bytes.
 //!
-//! A body counts as sent if its coding is unknown, if it is truncated or has trailing bytes, or if
+//! A body is used as it was sent if its coding is unknown, if it is truncated or has trailing bytes, or if
 //! it expands beyond the caller's limit. Decompression stops at that limit, which also bounds its
 //! time. Brotli and Zstandard decoders fill their whole window before they return a byte, so the
 //! window that a stream announces must not decide when they stop.
@@ -45,8 +45,8 @@ impl Manifest {
 }
 
 impl Request {
-    /// The same request with its body decompressed to at most `limit` bytes; `None` when the body
-    /// counts as sent. The first call's result is cached, whatever the `limit` of later calls.
+    /// The same request with its body decompressed to at most `limit` bytes; `None` if the body is to be used as it
+    /// was sent. The first call's result is cached, whatever the `limit` of later calls.
     pub fn decompressed(&self, limit: usize) -> Option<&Arc<Self>> {
         let decode = || {
             let body = decompress(&self.headers, &self.body, limit)?;
@@ -85,7 +85,7 @@ pub(crate) fn coding_in(headers: &HeaderMap, name: &str) -> Option<Coding> {
     }
 }
 
-/// The decompressed body, if it has at most `limit` bytes; `None` when the body counts as sent.
+/// The decompressed body, if it has at most `limit` bytes; `None` if the body is to be used as it was sent.
 pub fn decompress(headers: &HeaderMap, body: &[u8], limit: usize) -> Option<Vec<u8>> {
     decode(coding(headers)?, body, limit)
 }
@@ -119,6 +119,7 @@ fn inflate(body: &[u8], has_zlib_header: bool, limit: usize) -> Option<Vec<u8>> 
         let rest = body.get(read..)?;
         let status = inflater.decompress_vec(rest, &mut content, FlushDecompress::None).ok()?;
         read = inflater.total_in().try_into().ok()?;
+        // A step that neither reads nor writes a byte means that the input has ended too early.
         let is_truncated = before == (read, content.len());
         match status {
             _ if content.len() > limit => return None,
@@ -138,32 +139,32 @@ fn brotli(body: &[u8], limit: usize) -> Option<Vec<u8>> {
     (is_whole && reader.get_ref().is_empty()).then_some(content)
 }
 
-/// The same Brotli stream, announcing no larger a window than `limit` bytes of content need.
+/// A copy of a Brotli stream whose header announces no larger a window than `limit` bytes of content need.
 ///
-/// The content stays the same up to that limit. The window matters only where more has been decoded than
-/// it holds, which is 2^WBITS - 16 bytes (RFC 7932, 9.1).
+/// The decompressed content stays the same up to that limit. The window size matters only once more has been
+/// decoded than the window holds, which is 2^WBITS - 16 bytes (RFC 7932, 9.1).
 fn with_window_for(body: &[u8], limit: usize) -> Vec<u8> {
     const WINDOW_GAP_BYTES: usize = 16;
     /// Smaller windows are announced by more bits, and cost little.
     const WINDOW_BITS_MIN: u8 = 18;
-    let needed = usize::BITS - limit.saturating_add(WINDOW_GAP_BYTES - 1).leading_zeros();
-    let needed = u8::try_from(needed).unwrap_or(u8::MAX).max(WINDOW_BITS_MIN);
+    let needed_bits = usize::BITS - limit.saturating_add(WINDOW_GAP_BYTES - 1).leading_zeros();
+    let needed_bits = u8::try_from(needed_bits).unwrap_or(u8::MAX).max(WINDOW_BITS_MIN);
     let mut body = body.to_vec();
     match body.as_mut_slice() {
         // The large-window variant: WBITS is in the next six bits, and invalid above 30.
-        [0x11, second, ..] if (needed..=30).contains(&(*second & 0x3f)) => {
-            *second = (*second & 0xc0) | needed;
+        [0x11, second, ..] if (needed_bits..=30).contains(&(*second & 0x3f)) => {
+            *second = (*second & 0xc0) | needed_bits;
         }
         // A set bit, then WBITS - 17 in three bits.
-        [first, ..] if *first & 1 == 1 && 17 + ((*first >> 1) & 7) > needed => {
-            *first = (*first & 0xf1) | ((needed - 17) << 1);
+        [first, ..] if *first & 1 == 1 && 17 + ((*first >> 1) & 7) > needed_bits => {
+            *first = (*first & 0xf1) | ((needed_bits - 17) << 1);
         }
         _ => {}
     }
     body
 }
 
-/// One frame or several in a row.
+/// Decompresses one Zstandard frame, or several in a row.
 fn zstd(body: &[u8], limit: usize) -> Option<Vec<u8>> {
     let mut content = Vec::new();
     let mut rest = body;
@@ -175,8 +176,8 @@ fn zstd(body: &[u8], limit: usize) -> Option<Vec<u8>> {
     Some(content)
 }
 
-/// The next frame. One whose window is larger than `bytes_left` is decoded here, and must end
-/// within that many bytes.
+/// A decoder for the next frame. A frame whose window is larger than `bytes_left` is decoded here already, and must
+/// end within that many bytes. Otherwise the decoder would fill the whole window first.
 fn zstd_frame(body: &[u8], bytes_left: usize) -> Option<StreamingDecoder<&[u8], FrameDecoder>> {
     let begin = |window: u64| StreamingDecoder::new_with_max_window_size(body, window).ok();
     begin(ZSTD_WINDOW_BYTES_MAX.min(bytes_left as u64)).or_else(|| {

@@ -1,5 +1,5 @@
-//! The request as one plugin asks for it: as sent, decompressed, or as the one message of a gRPC,
-//! gRPC-Web or Connect call.
+//! The *view* of a request: the request with its body in the form that a plugin's manifest asks for. That is the
+//! body as sent, the decompressed body, or the one message of a gRPC, gRPC-Web or Connect call.
 //!
 //! These protocols put each message into an envelope: one byte of flags, the length in four bytes
 //! (big-endian), and the message. Unary Connect has no envelope, and uses `Content-Encoding`.
@@ -20,8 +20,9 @@ const MESSAGE: (&str, &str) = ("body", "message");
 
 const ENCODING_HEADERS: [&str; 2] = ["grpc-encoding", "connect-content-encoding"];
 
-/// The flags and the length.
+/// The size of an envelope's flags and length.
 const PREFIX_BYTES: usize = 5;
+/// This and `COMPRESSED` are the values of the flags byte.
 const UNCOMPRESSED: u8 = 0;
 const COMPRESSED: u8 = 1;
 
@@ -78,13 +79,15 @@ pub fn content_bytes(request: &Request, tried: usize, limit: usize) -> usize {
     decompressed_bytes.unwrap_or(limit).min(limit).max(body.len())
 }
 
+/// The compression that the headers declare for the messages inside the envelopes.
 fn message_coding(request: &Request) -> Option<Coding> {
     // Most requests have neither header, so return before parsing `Content-Type`.
     request.headers.keys().find(|name| ENCODING_HEADERS.contains(&name.as_str()))?;
     coding_in(&request.headers, Envelope::of(request)?.encoding_header)
 }
 
-/// `None` if the request needs no change.
+/// The request with its one message as the body. If no single message is found, the result keeps the body and is
+/// marked `Content::NoMessage`. `None` if the request needs no change.
 fn message_view(request: &Request, limit: usize) -> Option<Arc<Request>> {
     let envelope = Envelope::of(request);
     let mut codings = request.header_values(CONTENT_ENCODING.as_str());

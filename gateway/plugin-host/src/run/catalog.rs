@@ -1,4 +1,5 @@
-//! The catalogue of compiled components: one for each content, and one for each snapshot.
+//! An in-memory cache of compiled plugin components. It has one entry for each distinct component, and one for each
+//! *snapshot*, which is a copy of a component in its state after `configure`.
 //!
 //! Compiling takes milliseconds to seconds. So the same bytes are compiled once, however many
 //! routes or generations use them, also when they are loaded concurrently. Entries are weak
@@ -41,8 +42,8 @@ pub(crate) struct CompiledComponent {
     pub(crate) protocol: ProtocolExports,
     /// Whether it has the exports that a snapshot needs (see `instrument`).
     pub(crate) is_instrumented: bool,
-    /// Whether it needs no snapshot without `config`. This is measured once, so that a reload cannot
-    /// come to another result and compile a snapshot.
+    /// Whether `configure` has nothing to prepare when `config` is empty, so that no snapshot is needed. This is
+    /// measured once, so that a reload cannot come to another result and compile a snapshot.
     pub(crate) is_initialised: OnceCell<bool>,
 }
 
@@ -54,7 +55,8 @@ pub(crate) enum CatalogKey {
     Snapshot(ContentDigest, String, Arc<BTreeMap<String, Vec<u8>>>),
 }
 
-/// The holder of the lock compiles; the others wait and find the result.
+/// One component of the catalog. The task that holds the lock compiles it; the others wait and then find the
+/// result.
 type Entry = AsyncMutex<Weak<CompiledComponent>>;
 
 pub(crate) struct Catalog {
@@ -149,6 +151,7 @@ impl Catalog {
         self.used_entries().entry(key).or_default().clone()
     }
 
+    /// Locks the map, and removes the entries that are no longer used.
     fn used_entries(&self) -> MutexGuard<'_, HashMap<CatalogKey, Arc<Entry>>> {
         // A panic cannot leave the map inconsistent.
         let mut entries = self.entries.lock();
@@ -231,12 +234,14 @@ fn component(
 ) -> Result<Component, LoadError> {
     check_kind(bytes)?;
     let failed = |why: String| LoadError::Compile(why);
-    // A snapshot has the code of its original, which was checked.
+    // Only the author's code needs this check. A snapshot has the code of its original, which was checked.
     if matches!(origin, Origin::Author) {
         compile_cost::check(bytes).map_err(failed)?;
     }
     let compile =
         |bytes: &[u8]| Component::new(engine, bytes).map_err(|error| format!("{error:#}"));
+    // A component with dynamic libraries instantiates faster if they are merged first (see `static_link`). If that
+    // fails, the original is compiled.
     let link_error = match link_libraries(bytes).map(|linked| compile(&linked?)) {
         Some(Ok(component)) => return Ok(component),
         Some(Err(error)) => Some(error),

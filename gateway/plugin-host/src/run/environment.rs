@@ -1,4 +1,5 @@
-//! The environment that all instances of a plugin share.
+//! The state that all instances of one plugin share: its settings, its cache of regular expressions, its warnings
+//! and its queues.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -20,7 +21,7 @@ pub(crate) struct Environment {
     pub(crate) secrets: Arc<BTreeMap<String, Vec<u8>>>,
     pub(crate) patterns: RegexCache,
     pub(crate) warnings: Arc<Warnings>,
-    /// Only with frozen WASI.
+    /// The constant value of the plugin's clocks. `None` unless it has `wasi = "frozen"`.
     pub(crate) frozen_time: Option<FrozenTime>,
     pub(crate) time_slices: TimeSlices,
     /// How many of its calls wait for an instance slot.

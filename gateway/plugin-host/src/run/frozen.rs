@@ -1,4 +1,5 @@
-//! The state of frozen WASI (`wasi = "frozen"`), for languages that cannot do without WASI.
+//! The state of *frozen WASI* (`wasi = "frozen"`): a deterministic stand-in for the WebAssembly system interface,
+//! for plugins in languages that cannot do without WASI.
 //!
 //! The clocks are constant, random numbers come from a fixed seed, and standard input is closed.
 //! There are no arguments, environment variables, files, sockets or DNS. A guest's output goes to
@@ -24,14 +25,14 @@ const LINE_BYTES_MAX: usize = 512;
 /// The constant time of an instance, which also seeds its random numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FrozenTime {
-    /// For all requests.
+    /// For the instances that serve requests.
     Normal,
-    /// For checks. It differs in every unit, from days to nanoseconds.
+    /// For the instances that check a plugin. It differs from `Normal` in every unit, from days to nanoseconds.
     Alternate,
 }
 
 impl FrozenTime {
-    /// The value of every clock. Not zero, which Go's runtime takes for a broken clock.
+    /// The value of every clock. It is not zero, which Go's runtime would mistake for a broken clock.
     pub(crate) fn nanos(self) -> u64 {
         match self {
             Self::Normal => 1_000_000_000,
@@ -55,6 +56,7 @@ impl FrozenWasi {
         Self { frozen_time, blocks: 0, line: Vec::new(), lines_left: LINES_MAX }
     }
 
+    /// Deterministic pseudo-random bytes: SHA-256 of the frozen time and a counter.
     pub(crate) fn random(&mut self, length: usize) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(length + 32);
         while bytes.len() < length {

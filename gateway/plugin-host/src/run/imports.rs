@@ -1,4 +1,5 @@
-//! The host functions that a guest may import, and the check that it imports nothing else.
+//! The host functions that a plugin (the WebAssembly *guest*) may import, and the check that it imports nothing
+//! else. With them, a plugin reads the request and the upstream's response, uses tools such as hashing, and logs.
 //!
 //! Every function counts its call, takes time proportional to its input, and returns copies. No
 //! guest pointers occur here: the component model lifts and checks every value first.
@@ -35,13 +36,16 @@ use crate::run::time_limit::{TimeLimit, thread_cpu_time};
 
 /// Bytes that a guest gets from one `read` or one JSON value.
 const READ_BYTES_MAX: usize = 64 * 1024;
-/// Values of one form field that a guest gets. Empty ones have no bytes, and still take memory.
+/// The most values of one form field that a guest gets. The limit in bytes is not enough, because empty values have
+/// no bytes and still take memory.
 const FIELD_VALUES_MAX: usize = 1 << 20;
-/// To follow a longer pointer counts as the time of the guest, which could otherwise run for long.
+/// The time for a JSON lookup in a large body is *excused*, which means that it does not count against the guest's
+/// time limit. That holds only for pointers up to this length, because a guest could otherwise run for long.
 const EXCUSED_POINTER_BYTES_MAX: usize = 256;
 /// JSON text that a guest may hand over.
 const JSON_BYTES_MAX: usize = 1024 * 1024;
-/// A match costs up to the product of pattern and text, and cannot be interrupted.
+/// This and the next two limits bound a regular expression's match. It takes time up to the product of the sizes of
+/// pattern and text, and cannot be interrupted.
 const PATTERN_BYTES_MAX: usize = 1024;
 const PATTERN_COMPILED_BYTES_MAX: usize = 64 * 1024;
 const TEXT_BYTES_MAX: usize = 8 * 1024;
@@ -56,12 +60,15 @@ pub(crate) struct HostState {
     needs: Needs,
     /// The upstream response of the current call.
     answer: Option<Arc<Answer>>,
-    /// Whether the current call is one of the world `protocol`, which reads JSON by its outline.
+    /// Whether the current call is to an export of a protocol plugin. Those read JSON with `json_by_outline`.
     is_protocol_call: bool,
     /// Only with `wasi = "frozen"`. Boxed, because most instances have none.
     frozen: Option<Box<FrozenWasi>>,
+    /// How many more host functions the guest may call.
     calls_left: u32,
+    /// The bytes of the request's body that the guest has asked for and not received (see `cut_read`).
     missed_of_request: Missed,
+    /// The same for the response's body.
     missed_of_answer: Missed,
     log: GuestLog,
 }
@@ -135,7 +142,8 @@ impl HostState {
         self.is_protocol_call = false;
     }
 
-    /// Ends a call that has returned a result, or has not. One that was stopped might have read on.
+    /// Ends a call, and warns if the guest has read only the beginning of a body. There is no warning for a call
+    /// that was stopped (`has_returned` is false), because it might have read the rest later.
     pub(crate) fn end_call(&mut self, has_returned: bool) {
         let missed = [self.missed_of_request.end(), self.missed_of_answer.end()];
         for (message, is_missed) in Message::ALL.into_iter().zip(missed) {
@@ -164,6 +172,7 @@ impl HostState {
         self.environment.warnings.add(&self.environment.name, warning);
     }
 
+    /// Counts a call of a host function, and aborts the guest if it exceeds the limit.
     pub(crate) fn count_call(&mut self) -> Result<(), Abort> {
         self.calls_left = self.calls_left.checked_sub(1).ok_or(Abort::TooManyHostCalls)?;
         Ok(())
@@ -174,29 +183,31 @@ impl HostState {
         self.request.as_deref().ok_or(Abort::WrongPhase)
     }
 
-    /// The request, if the guest may read its body; otherwise the error for the guest.
+    /// The request, if the guest may read its body. The outer error aborts the guest, and the inner one is returned
+    /// to it.
     fn body(&mut self) -> Result<Result<&Request, BodyError>, Abort> {
         self.body_if(|_| true)
     }
 
     /// As [`Self::body`], for the fields of a form. With a media type other than `form-data` and
-    /// `x-www-form-urlencoded`, there are none whatever the body is.
+    /// `x-www-form-urlencoded`, there are no fields whatever the body is, so the body does not count as read.
     fn form_body(&mut self) -> Result<Result<&Request, BodyError>, Abort> {
         let is_form = |media: &str| media.to_ascii_lowercase().contains("form-");
         self.body_if(|request| request.content_type().is_some_and(is_form))
     }
 
-    /// `matters` says whether the result of the guest's call depends on the body.
+    /// As `body`. `depends_on_body` says whether the result of the guest's call depends on the body. If it does,
+    /// the body is marked as read (see `Request::body_was_read`).
     fn body_if(
         &mut self,
-        matters: impl FnOnce(&Request) -> bool,
+        depends_on_body: impl FnOnce(&Request) -> bool,
     ) -> Result<Result<&Request, BodyError>, Abort> {
         if !self.needs.body && self.request.is_some() {
             self.add_warning(Warning::BodyNotDeclared);
         }
         let declared = self.needs.body;
         let request = self.request()?;
-        if declared && matters(request) {
+        if declared && depends_on_body(request) {
             request.cache.was_read.store(true, std::sync::atomic::Ordering::Relaxed);
         }
         Ok(match request.cache.content {
@@ -498,7 +509,7 @@ fn json_at(
     };
     cache.flaw.get_or_init(|| flaw);
     Err(match flaw {
-        // The value exists, and a part can name it.
+        // `too-large` tells the guest that the value exists. It can still use the value as a part of a key.
         Flaw::Unwritable | Flaw::TooDeep => BodyError::TooLarge,
         Flaw::Repeated => BodyError::DuplicateName,
         Flaw::NotJson => BodyError::NotJson,
@@ -518,7 +529,8 @@ fn json_by_outline(
     }
     match Json::parse(&body[span]) {
         Ok(value) => bounded_text(value.root()).map(Some),
-        // Half a surrogate pair, for example. `not-json` would deny that the value exists.
+        // The value has no canonical text, for example because of half a surrogate pair. The error `not-json` would
+        // wrongly tell the guest that the value does not exist.
         Err(JsonError::NotJson) => Err(BodyError::TooLarge),
         Err(error) => Err(error.into()),
     }

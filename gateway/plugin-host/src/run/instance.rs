@@ -23,8 +23,8 @@ use crate::request::{Answer, Request};
 use crate::run::catalog::CompiledComponent;
 use crate::run::imports::HostState;
 
-/// Bytes that a guest may pass to the host in one call, or return. Above every specific limit, so
-/// that the specific one is reported.
+/// The most bytes that a guest may pass to the host in one call, or return. It is higher than every limit for a
+/// specific value, so that the error names the specific limit.
 pub(crate) const TRANSFER_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// An instance whose memory has grown by more than this since `configure` is not reused.
@@ -37,7 +37,8 @@ pub(crate) struct Instance {
     guest: Guest,
     /// Memory after `configure`, in bytes.
     configured_bytes: usize,
-    /// Dropped last, after the store has freed its slot in the engine's pool.
+    /// The permit for one place in the engine's pool of instances. It is the last field, so that it is dropped
+    /// after the store has freed that place.
     _slot: OwnedSemaphorePermit,
 }
 
@@ -50,7 +51,8 @@ impl Instance {
         let instantiated = compiled.pre.instantiate_async(&mut store).await;
         let instance = instantiated.map_err(|error| {
             let failure = failure(&store, &error);
-            // No value has crossed the interface yet, so the host must be out of resources.
+            // No value has crossed the interface yet, so this cannot be invalid output. The host must be out of
+            // resources.
             let is_pool_full = matches!(failure, DeriveError::InvalidOutput(_));
             if is_pool_full { DeriveError::Overloaded } else { failure }
         })?;
@@ -132,7 +134,8 @@ impl Instance {
         Ok(finding.into())
     }
 
-    /// Shows the next call, which is one of the world `protocol`, a request and a message.
+    /// Sets the request and the upstream's message that the next call can read. That call must be to an export of a
+    /// protocol plugin.
     pub(crate) fn bind_protocol(
         &mut self,
         request: Arc<Request>,
@@ -201,6 +204,7 @@ impl Instance {
     }
 }
 
+/// Classifies wasmtime's error for a call, and logs its details at the level `debug`.
 fn failure(store: &Store<HostState>, error: &wasmtime::Error) -> DeriveError {
     let state = store.data();
     let failure = DeriveError::from_call(error, state.memory.denied, state.last_error());

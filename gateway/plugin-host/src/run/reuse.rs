@@ -1,9 +1,9 @@
-//! The pool of idle instances, for plugins with `reuse` above 1.
+//! The pool of idle plugin instances, for plugins whose setting `reuse` lets one instance serve several calls.
 //!
 //! Some languages need a millisecond or more to start. Reuse saves that, but a later call can see
 //! whatever the plugin kept in its memory. So only built-in plugins are reused by default, and:
 //!
-//! - An instance serves one plugin of one generation, and one principal. Requests without a
+//! - An instance serves one loaded plugin, and one principal (authenticated caller). Requests without a
 //!   principal share instances.
 //! - It serves at most `reuse` calls.
 //! - It is dropped after any error, timeout or cancelled call.
@@ -17,7 +17,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::run::instance::Instance;
 
-/// Identifies a plugin of a host, across all generations.
+/// Identifies a loaded plugin. The same plugin gets a new id each time that it is loaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PluginId(pub(crate) u64);
 
@@ -58,8 +58,8 @@ impl IdlePool {
     pub(crate) fn forget(&self, plugin: PluginId) {
         let mut removed = VecDeque::new();
         let mut idle = self.lock();
-        let all = std::mem::take(&mut *idle);
-        for instance in all {
+        let instances = std::mem::take(&mut *idle);
+        for instance in instances {
             let list = if instance.plugin == plugin { &mut removed } else { &mut *idle };
             list.push_back(instance);
         }

@@ -1,4 +1,7 @@
-//! What all plugins of a host share: the engine, the ticker, the instance slots and the catalogue.
+//! What all plugins of a host share: wasmtime's engine, the thread that interrupts long calls (`ticker`), the
+//! compiled components (`catalog`), and the instance slots.
+//!
+//! The engine has a pool with a fixed number of instances. A *slot* is the right to one of them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -19,19 +22,20 @@ use crate::run::reuse::IdlePool;
 use crate::run::ticker::Ticker;
 use crate::run::time_limit::TickAction;
 
-/// With larger bodies a call can hold its slot for long, because the host parses them meanwhile.
+/// A call that can read more bytes than this counts as large. It can hold its slot for long, because the host
+/// parses the bodies during the call.
 const SMALL_BODIES_BYTES_MAX: usize = 256 << 10;
 
 pub(crate) struct Runtime {
     pub(crate) engine: Engine,
     pub(crate) ticker: Arc<Ticker>,
     pub(crate) limits: Limits,
-    /// One permit for each slot of the engine's pool, so that calls wait here instead of polling
-    /// it.
+    /// One permit for each slot of the engine's pool, so that calls wait here instead of polling the pool.
     pub(crate) slots: Arc<Semaphore>,
     /// How many calls of all plugins wait for a slot.
     slot_waiters: Arc<AtomicUsize>,
-    /// Calls with large bodies leave one slot to the others. Under a memory limit there may be only two.
+    /// Limits the calls with large bodies, so that one slot is left for the other calls. Under a memory limit there
+    /// may be only two slots.
     large_calls: Semaphore,
     /// Instances between two calls; each holds a slot.
     pub(crate) idle: IdlePool,
@@ -64,7 +68,8 @@ impl Runtime {
         })
     }
 
-    /// Waits until a call that can read this many bytes may take a slot. Hold the result during the call.
+    /// Waits until a call that can read this many bytes may take a slot. Only a large call waits, and gets a
+    /// permit. Hold the result during the call.
     pub(crate) async fn turn(&self, bytes: usize) -> Option<SemaphorePermit<'_>> {
         match bytes > SMALL_BODIES_BYTES_MAX {
             true => Box::pin(self.large_calls.acquire()).await.ok(),
@@ -96,6 +101,7 @@ impl Runtime {
         }
     }
 
+    /// Makes the wasmtime store of a new instance, with its limits on memory and time.
     fn store(&self, environment: &Arc<Environment>) -> Store<HostState> {
         let state = HostState::new(environment.clone(), &self.limits);
         let mut store = Store::new(&self.engine, state);
@@ -112,7 +118,7 @@ impl Runtime {
     }
 }
 
-/// Runs at each tick that finds a guest running.
+/// Runs at each tick that finds a guest running. Lets the call continue, pauses it, or aborts it.
 fn on_tick(
     state: &mut HostState,
     ticker: &Ticker,

@@ -1,7 +1,8 @@
-//! The thread that advances wasmtime's epoch. At each tick a running guest checks its time (`time_limit`).
+//! A background thread that interrupts running plugins regularly, so that their time limit can be checked.
 //!
-//! A tick wakes a thread, which costs more than most calls. So the ticker slows down when it can.
-//! It never stops, so a guest times out even if its call was not announced.
+//! Each *tick* advances wasmtime's epoch counter, which makes a running guest call back into `time_limit`. A tick
+//! wakes a thread, which costs more than most calls. So the ticker slows down when it can. It never stops, so a
+//! guest times out even if nobody has called `note_call` for it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,7 +15,8 @@ use wasmtime::Engine;
 pub(crate) const TICK: Duration = Duration::from_millis(1);
 /// The interval while calls end before a tick, as most do.
 const TICK_SLOW: Duration = Duration::from_millis(5);
-/// The interval while no guest is called, as with plain keys. The next call wakes the thread.
+/// The interval while no guest is called, as when the host reads all keys itself (see `plain_key`). The next call
+/// wakes the thread.
 const TICK_IDLE: Duration = Duration::from_millis(100);
 /// Ticks without a call after which the ticker is idle.
 const IDLE_AFTER: u32 = 4;
@@ -28,7 +30,9 @@ pub(crate) struct Ticker {
 /// What has happened since the last tick.
 #[derive(Default)]
 struct Activity {
+    /// A guest was called.
     call: AtomicBool,
+    /// A call has outlasted its time slice.
     work: AtomicBool,
 }
 
@@ -72,6 +76,7 @@ impl Ticker {
     }
 }
 
+/// Chooses the interval between ticks from the recent activity.
 struct Pacer {
     activity: Arc<Activity>,
     quiet_ticks: u32,

@@ -1,4 +1,4 @@
-//! The time limit of one call. It counts CPU time, so a busy machine makes no plugin time out.
+//! Enforces the time limit of one plugin call. It counts CPU time, so a busy machine makes no plugin time out.
 //!
 //! Reading the CPU time is a system call, and most calls end before a tick of the `ticker`. So the count begins at the
 //! call's first tick.
@@ -17,12 +17,13 @@ use crate::run::time_slices::TIME_SLICE;
 /// A call never loses its instance to another plugin within the first quarter of its limit.
 const GUARANTEED_SHARE_DIVISOR: u32 = 4;
 
-/// It includes `configure` where that runs first.
+/// The time that one call has used. It includes `configure` if the instance has to run that first.
 pub(crate) struct TimeLimit {
     limit: Duration,
     started: Instant,
+    /// The CPU time since the call's first tick.
     used: Duration,
-    /// The part of `used` that was work of the host.
+    /// The part of `used` in which the host parsed a body. It does not count against the limit.
     excused: Duration,
     used_at_last_pause: Duration,
     stopwatch: Option<Arc<CpuStopwatch>>,
@@ -32,6 +33,7 @@ pub(crate) struct TimeLimit {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum TickAction {
     Continue,
+    /// Yield the thread, because the call has used up its time slice.
     Pause,
     TimeOut,
     /// End, so that another plugin gets the instance slot.
@@ -50,14 +52,16 @@ impl TimeLimit {
         }
     }
 
-    /// Takes the CPU time of the host's work off the guest's. Before the first tick, nothing has been counted.
+    /// Exempts CPU time of the host from the limit. This does nothing before the first tick, because no time has
+    /// been counted until then.
     pub(crate) fn excuse(&mut self, cpu_time: Duration) {
         if self.stopwatch.as_ref().is_some_and(|stopwatch| stopwatch.is_running()) {
             self.excused += cpu_time;
         }
     }
 
-    /// Take a lap after each pause, so that the work of other tasks is not counted.
+    /// The call's stopwatch. After each pause, call `lap` and discard its result, so that the work of other tasks
+    /// is not counted.
     pub(crate) fn stopwatch(&mut self) -> &Arc<CpuStopwatch> {
         self.stopwatch.get_or_insert_default()
     }
@@ -71,7 +75,8 @@ impl TimeLimit {
     fn count(&mut self, lap: Duration, elapsed: Duration, other_plugin_waits: bool) -> TickAction {
         self.used += lap;
         let by_guest = self.used.saturating_sub(self.excused);
-        // Endless loops share the CPU, so together they would hold their slots for many times the limit.
+        // Several endless loops share the CPU, so together they would hold their instance slots for many times the
+        // limit. So a call that has exceeded the limit in wall-clock time gives way to another plugin that waits.
         let is_overdue = elapsed >= self.limit && by_guest >= self.limit / GUARANTEED_SHARE_DIVISOR;
         if by_guest >= self.limit {
             TickAction::TimeOut
@@ -86,7 +91,8 @@ impl TimeLimit {
     }
 }
 
-/// Measures the CPU time of a task, which may change its thread when it yields.
+/// Measures the CPU time of a task, which may change its thread when it yields. It holds the thread of the previous
+/// lap, and that thread's CPU time then.
 #[derive(Default)]
 pub(crate) struct CpuStopwatch(Mutex<Option<(ThreadId, Duration)>>);
 

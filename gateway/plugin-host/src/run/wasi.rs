@@ -1,4 +1,5 @@
-//! Links the functions of frozen WASI (see `frozen`).
+//! Implements the WASI functions for plugins with `wasi = "frozen"`: constant clocks, fixed random numbers, and
+//! output to the log. Their state is in `frozen`.
 //!
 //! Functions are defined from the component's own imports, for any version 0.2. A full WASI
 //! implementation would bring code for files and sockets into the process only to deny them. Here
@@ -32,6 +33,8 @@ pub(crate) fn link(linker: &mut Linker<HostState>, component: &Component) -> was
 /// Stands for every stream, timer and other resource. They have no state, so one type is enough.
 struct StubResource;
 
+/// Defines one resource or function of a WASI interface. `is_wall_clock` is needed because both clocks have
+/// functions of the same names, with different result types.
 fn define(
     interface: &mut LinkerInstance<'_, HostState>,
     name: &str,
@@ -125,8 +128,11 @@ fn call(
         }
         "[method]pollable.ready" => Val::Bool(true),
         "[method]pollable.block" => return Ok(None),
+        // Everything is ready at once, so the result lists every index.
         "poll" => match params {
-            [Val::List(all)] => Val::List((0..).map(Val::U32).take(all.len()).collect()),
+            [Val::List(pollables)] => {
+                Val::List((0..).map(Val::U32).take(pollables.len()).collect())
+            }
             _ => return Err(Abort::UnsupportedWasi.into()),
         },
         "get-environment" | "get-arguments" | "get-directories" => Val::List(Vec::new()),

@@ -1,4 +1,8 @@
-//! Merges module instances into one module. Their sections are concatenated, and all indices are renumbered.
+//! Merges several instances of core WebAssembly modules into one module.
+//!
+//! This is the step of `static_link` that joins a plugin's dynamic libraries, so that the plugin instantiates
+//! faster. The sections of the modules are concatenated, and all indices are renumbered. An import of one library
+//! from another becomes a direct reference.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
@@ -13,30 +17,36 @@ use wasmparser::{BinaryReader, CodeSectionReader, KnownCustom, Name, Operator, P
 
 use super::instance::{ByKind, CoreItem, KINDS, LinkResult, ModuleInstance};
 
-/// The first name of every import. The second name of an import, and the name of an export, is its position.
+/// The module name of every import of the merged module. The item name of an import, and the name of an export, is
+/// its position as a decimal number.
 pub(super) const IMPORT_MODULE: &str = "";
 
-/// Consecutive instances, of which only the last may have a start function.
+/// Consecutive instances that become one module. Only the last of them may have a start function.
 pub(super) struct InstanceGroup {
+    /// The positions of the group's instances, its *members*, among all instances of the component.
     pub(super) members: Range<usize>,
+    /// The items that the merged module must export.
     pub(super) exports: Vec<CoreItem>,
 }
 
 impl InstanceGroup {
-    /// What its members import from outside the group. Two of them may import one item with different types, so an item
-    /// can occur twice.
-    pub(super) fn imports(&self, all: &[ModuleInstance<'_>]) -> Vec<CoreItem> {
-        let imports = all[self.members.clone()].iter().flat_map(|member| &member.imports);
+    /// The items that the members import from outside the group. Two members may import one item with different
+    /// types, so an item can occur twice.
+    pub(super) fn imports(&self, instances: &[ModuleInstance<'_>]) -> Vec<CoreItem> {
+        let imports = instances[self.members.clone()].iter().flat_map(|member| &member.imports);
         imports.map(|(item, _)| *item).filter(|item| !self.defines(*item)).collect()
     }
 
-    pub(super) fn merge(&self, all: &[ModuleInstance<'_>]) -> LinkResult<Module> {
+    /// Builds the merged module. `instances` has all instances of the component.
+    pub(super) fn merge(&self, instances: &[ModuleInstance<'_>]) -> LinkResult<Module> {
+        // The next free index of each kind, for imported and for defined items. In WebAssembly the imports come
+        // first, so the defined items begin after them.
         let (mut imported, mut defined) = <(ByKind<u32>, ByKind<u32>)>::default();
-        self.imports(all).iter().for_each(|item| defined[item.kind()] += 1);
+        self.imports(instances).iter().for_each(|item| defined[item.kind()] += 1);
         let mut new_indices = HashMap::new();
         let mut merged = MergedSections::default();
         let mut numbering = Renumbering::default();
-        for member in &all[self.members.clone()] {
+        for member in &instances[self.members.clone()] {
             // An item occurs first in the member that defines it.
             for kind in KINDS {
                 let new_index = |item: &CoreItem| match self.defines(*item) {
@@ -72,7 +82,7 @@ impl InstanceGroup {
 #[derive(Default)]
 struct MergedSections<'a> {
     types: TypeSection,
-    /// The section counts only recursion groups.
+    /// The number of types so far. `types.len()` cannot be used, because it counts recursion groups.
     type_count: u32,
     imports: ImportSection,
     functions: FunctionSection,
@@ -85,69 +95,85 @@ struct MergedSections<'a> {
     elements: ElementSection,
     code: CodeSection,
     data: DataSection,
-    /// For the message of a trap.
+    /// Function names by their new index. They are kept for the backtrace of a trap.
     function_names: BTreeMap<u32, &'a str>,
 }
 
 impl<'a> MergedSections<'a> {
+    /// Adds one section of a member, with its indices renumbered. `bytes` is the raw content of the section.
     fn append(
         &mut self,
         bytes: &[u8],
         section: &Payload<'a>,
-        new: &mut Renumbering,
+        numbering: &mut Renumbering,
     ) -> LinkResult<()> {
         match section {
-            Payload::TypeSection(all) => {
-                for group in all.clone() {
+            Payload::TypeSection(reader) => {
+                for group in reader.clone() {
                     self.type_count += group?.types().len() as u32;
                 }
-                new.parse_type_section(&mut self.types, all.clone())?;
+                numbering.parse_type_section(&mut self.types, reader.clone())?;
             }
-            Payload::FunctionSection(all) => {
-                new.parse_function_section(&mut self.functions, all.clone())?
+            Payload::FunctionSection(reader) => {
+                numbering.parse_function_section(&mut self.functions, reader.clone())?
             }
-            Payload::TableSection(all) => new.parse_table_section(&mut self.tables, all.clone())?,
-            Payload::MemorySection(all) => {
-                new.parse_memory_section(&mut self.memories, all.clone())?
+            Payload::TableSection(reader) => {
+                numbering.parse_table_section(&mut self.tables, reader.clone())?
             }
-            Payload::TagSection(all) => new.parse_tag_section(&mut self.tags, all.clone())?,
-            Payload::GlobalSection(all) => {
-                let first = new.indices[ExportKind::Global].len() as u32 - all.count();
-                for (index, global) in (first..).zip(all.clone()) {
-                    let index = new.global_index(index)?;
+            Payload::MemorySection(reader) => {
+                numbering.parse_memory_section(&mut self.memories, reader.clone())?
+            }
+            Payload::TagSection(reader) => {
+                numbering.parse_tag_section(&mut self.tags, reader.clone())?
+            }
+            Payload::GlobalSection(reader) => {
+                let first = numbering.indices[ExportKind::Global].len() as u32 - reader.count();
+                for (index, global) in (first..).zip(reader.clone()) {
+                    let index = numbering.global_index(index)?;
                     let global = global?;
-                    new.constants
-                        .extend(new.constant(&global.init_expr).map(|value| (index, value)));
+                    numbering
+                        .constants
+                        .extend(numbering.constant(&global.init_expr).map(|value| (index, value)));
                     // Code for an exported global differs, and `instrument` exports the mutable ones. Without this
                     // export, a snapshot could not share the compiled functions of its original.
                     if global.ty.mutable {
                         self.exports.export(&format!("global{index}"), ExportKind::Global, index);
                     }
-                    new.parse_global(&mut self.globals, global)?;
+                    numbering.parse_global(&mut self.globals, global)?;
                 }
             }
-            Payload::StartSection { func, .. } => self.start = Some(new.function_index(*func)?),
-            Payload::ElementSection(all) => {
-                new.parse_element_section(&mut self.elements, all.clone())?
+            Payload::StartSection { func, .. } => {
+                self.start = Some(numbering.function_index(*func)?)
+            }
+            Payload::ElementSection(reader) => {
+                numbering.parse_element_section(&mut self.elements, reader.clone())?
             }
             Payload::CodeSectionStart { .. } => {
                 let bodies = CodeSectionReader::new(BinaryReader::new(bytes, 0))?;
-                new.parse_code_section(&mut self.code, bodies)?;
+                numbering.parse_code_section(&mut self.code, bodies)?;
             }
-            Payload::DataSection(all) => new.parse_data_section(&mut self.data, all.clone())?,
-            Payload::CustomSection(custom) => self.append_names(custom.as_known(), new)?,
+            Payload::DataSection(reader) => {
+                numbering.parse_data_section(&mut self.data, reader.clone())?
+            }
+            Payload::CustomSection(custom) => self.append_names(custom.as_known(), numbering)?,
             _ => {}
         }
         Ok(())
     }
 
-    fn append_names(&mut self, section: KnownCustom<'a>, new: &mut Renumbering) -> LinkResult<()> {
+    fn append_names(
+        &mut self,
+        section: KnownCustom<'a>,
+        numbering: &mut Renumbering,
+    ) -> LinkResult<()> {
         let KnownCustom::Name(subsections) = section else { return Ok(()) };
         for subsection in subsections {
             let Name::Function(names) = subsection? else { continue };
             for naming in names {
                 let naming = naming?;
-                self.function_names.entry(new.function_index(naming.index)?).or_insert(naming.name);
+                self.function_names
+                    .entry(numbering.function_index(naming.index)?)
+                    .or_insert(naming.name);
             }
         }
         Ok(())
@@ -182,13 +208,15 @@ struct Renumbering {
     first_type: u32,
     first_element: u32,
     first_data: u32,
-    /// The initial values of the globals of all members so far. A constant expression reads only immutable ones.
+    /// The initial values of the `i32` globals of all members so far, by their new index. A constant expression can
+    /// read only immutable globals, so these values are still valid there.
     constants: HashMap<u32, i32>,
     /// The functions that occur in `ref.func`, in all members so far.
     referenced: BTreeSet<u32>,
 }
 
 impl Renumbering {
+    /// The value of an expression that is an `i32` literal, or that reads a global with a known value.
     fn constant(&self, expression: &wasmparser::ConstExpr<'_>) -> Option<i32> {
         let mut operators = expression.get_operators_reader();
         match (operators.read().ok()?, operators.read().ok()?) {
