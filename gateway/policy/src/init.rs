@@ -1,8 +1,11 @@
-//! The first policy that `oncegate init` writes: recipes from `policies/recipes`, fitted to the
-//! operator's answers.
+//! Generates the first policy for `oncegate init`.
 //!
-//! It is meant to stand in front of a whole application: a request without a key, without its caller
-//! or outside the guarded paths passes. The text is validated like a file, and a warning is an error.
+//! A *recipe* is a ready-made policy for one kind of API, from `policies/recipes`. `init` fits the chosen recipes
+//! to the operator's answers, and joins them. Start reading at `first_policy` in `setup`.
+//!
+//! The policy is meant to stand in front of a whole application. So a request is forwarded unprotected if it has no
+//! key, does not identify its caller, or is outside the guarded paths. The generated text is validated like a file,
+//! and a warning counts as an error.
 
 mod answers;
 mod authenticator;

@@ -1,11 +1,11 @@
-//! Loads and validates policy files.
+//! Loads and validates policy files, which are the gateway's configuration in TOML or YAML.
 //!
 //! `loading::load` returns either all errors or a valid configuration: `process::Settings` for the process, and a
 //! `routes::PolicySet` for the requests. It compiles no plugin and opens no port.
 //!
-//! Each folder uses only those above it in this table:
+//! Each directory uses only those above it in this table:
 //!
-//! | folder | holds |
+//! | directory | holds |
 //! |---|---|
 //! | `values` | addresses, headers, hosts, JSON, methods and editions |
 //! | `matching` | paths, their patterns, and the most specific match |
@@ -14,12 +14,12 @@
 //! | `routes` | routes, their guards and key rules, and the `PolicySet` |
 //! | `process` | the settings of listeners, store, secrets and limits |
 //! | `document` | every field of a file, with its default and limits |
-//! | `validate` | the rules between fields. It builds the types of the folders above |
+//! | `validate` | the rules between fields. It builds the types of the directories above |
 //! | `loading` | reads and watches the files, and merges the environment |
 //! | `init` | what `oncegate init` writes |
 //! | `released` | the names that releases have exported, for other programs |
 //!
-//! **The gateway's crates import from a folder,** as in `oncegate_policy::routes::Guard`. Those paths may change in
+//! **The gateway's crates import from a directory,** as in `oncegate_policy::routes::Guard`. Those paths may change in
 //! any release, so they are hidden from the documentation. The names at the root, such as `oncegate_policy::Guard`,
 //! all come from `released`, and keep working.
 //!

@@ -1,14 +1,21 @@
-//! Every name that a release has exported, at its released path. The product imports nothing from here.
+//! The stable public API of this crate: every name that a release has exported, at its released path. It exists for
+//! other programs. The gateway itself imports nothing from here.
 //!
-//! Most names are the product's own types. Some are types that the product has outgrown, because a released
-//! struct cannot gain a field, and a released enum cannot gain a variant. A released function converts its result
-//! to those, and refuses a policy that the result cannot express. `From` converts back, for the released
+//! Most names are re-exports of the gateway's current types. Some are frozen copies of earlier types, because a
+//! released struct cannot gain a field, and a released enum cannot gain a variant. A released function converts its
+//! result to those copies, and refuses a policy that they cannot express. `From` converts back, for the released
 //! functions of other crates.
+//!
+//! In these modules, `own` and `Own…` name the gateway's current types. `of` converts from them, and `to_own`
+//! converts to them.
 
 #![allow(deprecated, reason = "the released types are made here")]
 
-/// Defines the macro `NAME!(from => Type { field: value })`, which builds a struct from a clone of these
-/// fields and the given others. So one list serves both directions.
+/// Lists the fields that a released struct and its current counterpart have in common.
+///
+/// It defines the macro `NAME!(from => Type { field: value })`, which builds a `Type` from clones of the listed
+/// fields of `from`, and from the other fields that are given. So one list serves both directions. The first rule
+/// only passes a `$` token to the second, which needs it to define a macro within a macro.
 macro_rules! common_fields {
     ($name:ident: $($field:ident),+) => { common_fields!(($) $name: $($field),+); };
     (($dollar:tt) $name:ident: $($field:ident),+) => {

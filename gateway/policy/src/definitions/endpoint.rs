@@ -1,4 +1,5 @@
-//! The endpoints of an upstream, and the settings of the connections to them.
+//! The endpoints of an upstream, which are its servers, and the settings of the connections to them: load
+//! balancing, HTTP version, TLS and health checks.
 
 use std::fmt;
 use std::net::IpAddr;

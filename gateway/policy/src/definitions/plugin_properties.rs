@@ -1,4 +1,9 @@
-//! What the gateway knows about a plugin without calling it.
+//! What the gateway knows about a plugin without calling it, such as whether its keys are made from a request's
+//! content.
+//!
+//! A key is *sent* if the client chose it, and *derived* if it is computed from the request. An *identity* is the
+//! hash under which a record is stored. An *epoch* describes the key settings of a route, so that gateways notice
+//! when those change.
 //!
 //! [`PluginProperties::of_builtin`] is the one table of the built-in plugins. Other code asks for a property, and
 //! neither compares a plugin's name nor reads its `config`. A plugin without a row has the properties
@@ -24,7 +29,7 @@ const WEBHOOK_HEADERS: &[&str] = &[
     "shopify-event-id",
 ];
 
-/// The settings of built-in plugins with which a request keeps its key, scope and fingerprint.
+/// The settings of built-in plugins that change neither the key, the scope nor the fingerprint of a request.
 const WITHOUT_EFFECT_ON_KEYS: &[&str] = &[
     "retention_ms",
     "max_bytes",
@@ -37,7 +42,7 @@ const WITHOUT_EFFECT_ON_KEYS: &[&str] = &[
     "refusal_codes",
 ];
 
-/// The headers to which a proxy or an SDK gives a new id for each call, also for an equal one.
+/// The headers in which a proxy or an SDK sends a new id for each call, even if two calls have the same content.
 const CALL_ID_HEADERS: &[&str] =
     &["x-request-id", "amz-sdk-invocation-id", "aws-sdk-invocation-id"];
 
@@ -47,7 +52,7 @@ const CALL_ID_HEADERS: &[&str] =
 pub struct PluginProperties {
     /// What the keys that it derives stand for. A key that the client sent is always an id.
     pub derived_keys: KeyKind,
-    /// The constants with which a derived key begins if it is an id in spite of `derived_keys`.
+    /// An exception to `derived_keys`: a derived key whose first parts are these constants is an id.
     pub id_prefix: Option<&'static [&'static str]>,
     /// Where it looks for the key, such as `json:/id`, for messages. Empty if that is not known.
     pub key_parts: Vec<String>,
@@ -61,13 +66,14 @@ pub struct PluginProperties {
     pub may_read_path_parameters: bool,
     /// Whether it may request a retention for a key.
     pub may_request_retention: bool,
-    /// Its `config` without the settings that affect no key, if it has one of them.
+    /// Its `config` as JSON, without the settings that affect no key. `None` if it has no such setting.
     pub key_config: Option<String>,
-    /// Whether a route with `only_forms` need not call it for a request that is no form.
+    /// Whether a route with `only_forms` need not call it for a request that is not an HTML form.
     pub is_skipped_without_form: bool,
     /// Whether it may add parts of the request to the scope.
     pub may_narrow_scope: bool,
-    /// Whether it may add a webhook's endpoint to the scope, so that only a scan finds a record by its key.
+    /// Whether it may add a webhook's endpoint to the scope. An operator's search by key then has to scan the
+    /// store.
     pub has_endpoint_in_scope: bool,
     /// Its use of the setting `optional_scope`.
     pub optional_scope: Option<OptionalScope>,
@@ -75,11 +81,12 @@ pub struct PluginProperties {
     pub compares_only_a_part: bool,
     /// How the sender redelivers, if the key is a webhook's message id.
     pub redelivery: Option<Redelivery>,
-    /// The sender's `style`, if the plugin can have `verify`.
+    /// The `style` of the webhook's sender, such as `stripe`. `None` if the plugin does not support `verify`.
     pub signature_style: Option<String>,
     /// A request in which it finds a key, if there is one that changes nothing in an application.
     pub test_request: Option<TestRequest>,
-    /// Whether the body says what is called, so that calls with and without keys share one path.
+    /// Whether the body names the called method, as in JSON-RPC, so that calls with and without keys share one
+    /// path.
     pub has_calls_in_body: bool,
     /// Whether each call gets a new key by design, so that equal requests with two keys are no mistake.
     pub has_key_per_call: bool,
@@ -92,9 +99,11 @@ pub struct PluginProperties {
 /// What a key stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyKind {
-    /// One operation, as an order number does. It stays used for as long as the upstream has its receipt.
+    /// One operation, as an order number does. The key counts as used for as long as the upstream has its receipt,
+    /// which is the row that the upstream writes when it executes the request.
     Id,
-    /// The request's content. The same content may come again on purpose, so it is new after its retention.
+    /// The request's content. The same content may come again on purpose, so the key counts as new after its
+    /// retention.
     Content,
 }
 
@@ -130,8 +139,9 @@ pub struct OptionalScope {
 }
 
 impl PluginProperties {
-    /// The cautious choices for a plugin of which nothing is known: no retry runs again, no call is skipped, and an
-    /// erasure says that it may have missed records. No advice is given, because it could be wrong.
+    /// The cautious choices for a plugin of which nothing is known. With them, no retry runs again, no call of the
+    /// plugin is skipped, and an erasure of records reports that it may have missed some. No advice is given,
+    /// because it could be wrong.
     pub const UNKNOWN: Self = Self {
         derived_keys: KeyKind::Id,
         id_prefix: None,
@@ -155,7 +165,8 @@ impl PluginProperties {
         guards_whole_batches: false,
     };
 
-    /// This parses the configuration. For a request, use `PolicySet::properties_of`.
+    /// The properties of a plugin. This parses its configuration, so while serving a request use
+    /// `PolicySet::properties_of`, which has the result ready.
     pub fn of(plugin: &PluginSpec) -> Self {
         Self::of_component(&plugin.component, &plugin.config_json)
     }

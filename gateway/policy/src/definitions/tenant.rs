@@ -1,4 +1,5 @@
-//! The setting `tenant` of an authenticator: the claims or fields that say for whom a user acts.
+//! The setting `tenant` of an authenticator: the JWT claims or JSON fields that name the organization for which a
+//! user acts. A user's idempotency keys are separate for each organization.
 
 use oncegate_config::form::Form;
 use oncegate_config::reader::{Node, Read};
@@ -47,7 +48,8 @@ impl TenantField {
         .map(Self)
     }
 
-    /// Its JSON pointer. This text is part of identities and epochs.
+    /// The field as a JSON pointer. This text must not change: it is hashed into the identities of records, and is
+    /// part of the stored description of a route's key settings (its *epoch*).
     pub fn pointer(&self) -> &str {
         self.0.as_str()
     }

@@ -1,7 +1,8 @@
-//! `verify` of `builtin:webhook-id`: how the signature of a webhook is checked.
+//! The setting `verify` of the plugin `builtin:webhook-id`: how the signature of a webhook is checked.
 //!
-//! The gateway checks the signature, because a plugin has no clock and a route may ignore a
-//! plugin's failure. `verify` is outside of the plugin's `config`, so it is not part of the epoch.
+//! The gateway itself checks the signature, because a plugin has no clock and a route may ignore a plugin's
+//! failure. `verify` is outside of the plugin's `config`, so changing it does not count as a change of the route's
+//! key settings (its *epoch*).
 
 use std::time::Duration;
 
@@ -19,17 +20,17 @@ pub struct Verify {
 /// How a sender signs. All use HMAC-SHA256 over a prefix and the body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SignatureScheme {
-    /// Standard Webhooks and Svix: id, timestamp and body.
+    /// Standard Webhooks and Svix sign the message id, the timestamp and the body.
     Standard,
-    /// Timestamp and body.
+    /// Signs the timestamp and the body.
     Stripe,
-    /// The body.
+    /// Signs only the body.
     GitHub,
-    /// The body.
+    /// Signs only the body.
     Shopify,
-    /// Timestamp and body.
+    /// Signs the timestamp and the body.
     Slack,
-    /// The URL of the subscription, and the body.
+    /// Signs the URL of the subscription, and the body.
     Square {
         /// The notification URL, exactly as it is registered at Square.
         url: String,

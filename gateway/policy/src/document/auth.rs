@@ -1,4 +1,6 @@
-//! `[auth.NAME]` of a policy file.
+//! Declares the fields of `[auth.NAME]` in a policy file, which says how callers are authenticated.
+//!
+//! `document.rs` explains the `table!` declarations. The validated form is in `definitions/authenticator.rs`.
 
 use std::time::Duration;
 

@@ -1,4 +1,8 @@
-//! `contract` of a route.
+//! Declares and reads the field `contract` of a route in a policy file.
+//!
+//! A *contract* makes the gateway's responses follow the published conventions of an API, such as Stripe's: the
+//! status, code and headers of refusals, and the request headers that every response echoes. A *preset* is a
+//! built-in contract. `document.rs` explains the `table!` declarations.
 
 use figment::value::Value;
 use http::{HeaderMap, HeaderName, HeaderValue};
@@ -20,8 +24,8 @@ pub(crate) const HEADERS_MAX: usize = 32;
 /// The longest `code`, `type` or header value.
 const TEXT_BYTES_MAX: usize = 1024;
 
-/// Headers with these prefixes describe the body, or are the business of CORS, gRPC, a proxy or the
-/// gateway itself.
+/// A contract may not write headers with these prefixes. They describe the body, or belong to CORS, gRPC, a proxy,
+/// cookies or the gateway itself.
 const RESERVED_PREFIXES: [&str; 7] =
     ["access-control-", "content-", "grpc-", "idempotency-", "idempotent-", "proxy-", "set-cookie"];
 
@@ -121,6 +125,7 @@ impl Read for ContractField {
 pub(crate) struct Preset(pub(crate) usize);
 
 impl Preset {
+    /// Reads the name of a preset. `or_else` is added to the error, to name another form that the field may have.
     fn choose(node: &Node<'_>, or_else: &str) -> Option<Self> {
         let presets = PRESETS.iter().enumerate().map(|(index, (name, _))| (*name, Self(index)));
         choice(node, &presets.collect::<Vec<_>>(), or_else)
@@ -152,6 +157,7 @@ impl Read for Refusals {
     }
 }
 
+/// Reads one entry of `refusals`. Its value is read even if its name is invalid, so that all errors are reported.
 fn refusal(name: &str, node: &Node<'_>) -> Option<(RefusalSelector, RefusalRule)> {
     let selector = selector(name).map_or_else(|rule| node.refuse(rule), Some);
     let RefusalDocument { status, code, kind, headers } = RefusalDocument::read(node)?;
@@ -170,6 +176,7 @@ fn refusal(name: &str, node: &Node<'_>) -> Option<(RefusalSelector, RefusalRule)
     Some((selector, rule))
 }
 
+/// Parses the name of an entry: a code such as `key-reused`, a status such as `503`, or a class such as `5xx`.
 fn selector(name: &str) -> Result<RefusalSelector, String> {
     if let Some(code) = ROUTE_REFUSALS.iter().find(|code| **code == name) {
         return Ok(RefusalSelector::Code(code));
@@ -232,7 +239,7 @@ impl Read for Headers {
     }
 }
 
-/// A header that a contract may write.
+/// The name of a response header that a contract may write.
 #[derive(Clone, Debug)]
 pub(crate) struct AnswerHeader(pub(crate) HeaderName);
 
@@ -255,8 +262,8 @@ fn answer_header(text: &str) -> Result<HeaderName, String> {
     }
 }
 
-/// A request header that may be copied to an answer. Answers are logged, cached and read by scripts
-/// where credentials are not.
+/// A request header that may be copied to a response. It must not hold a credential, because responses are logged,
+/// cached and read by scripts in places where credentials are not.
 #[derive(Clone, Debug)]
 pub(crate) struct EchoHeader(pub(crate) HeaderName);
 

@@ -1,4 +1,6 @@
-//! `[plugin.NAME]` of a policy file.
+//! Declares the fields of `[plugin.NAME]` in a policy file: a plugin's code and its configuration.
+//!
+//! `document.rs` explains the `table!` declarations. The validated form is in `definitions/plugin.rs`.
 
 use std::time::Duration;
 

@@ -1,4 +1,7 @@
-//! `[route.probe]` of a policy file.
+//! Declares the fields of `[route.probe]` in a policy file.
+//!
+//! A *probe* is a request with which the gateway asks the upstream whether an operation with an unknown outcome was
+//! executed. `document.rs` explains the `table!` declarations.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -157,10 +160,10 @@ fn check_path(template: &Template, node: &Node<'_>) {
             }
         }
     }
-    let (plain, query) = sample.split_once('?').unwrap_or((&sample, ""));
+    let (without_query, query) = sample.split_once('?').unwrap_or((&sample, ""));
     let allowed = |byte: u8| byte.is_ascii_graphic() && !b"\"#<>\\^`{|}".contains(&byte);
-    let canonical = matches!(path::canonical(plain), Ok(Cow::Borrowed(_)));
-    if !plain.starts_with('/') || !canonical || !query.bytes().all(allowed) {
+    let canonical = matches!(path::canonical(without_query), Ok(Cow::Borrowed(_)));
+    if !without_query.starts_with('/') || !canonical || !query.bytes().all(allowed) {
         node.refuse::<()>(
             "must be a path such as \"/payments/{key}\", with or without a query, and without `..`, `//` or spaces",
         );

@@ -1,4 +1,7 @@
-//! `[[route]]` of a policy file.
+//! Declares the fields of `[[route]]` in a policy file, and of the tables within it.
+//!
+//! A route selects requests, names their upstream, and says how they are protected from running twice.
+//! `document.rs` explains the `table!` declarations, whose doc comments become the reference manual.
 
 use std::time::Duration;
 
@@ -416,7 +419,7 @@ impl Read for ScopeField {
     }
 }
 
-/// `overlap` of a route.
+/// `overlap` of a route: whether keys from before a change of its key settings stay valid, and until when.
 #[derive(Clone, Debug)]
 pub(crate) enum OverlapField {
     /// `"none"`.

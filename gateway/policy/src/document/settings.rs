@@ -1,4 +1,7 @@
-//! The settings sections of a policy file.
+//! Declares the sections of a policy file that configure the whole process, such as `[listener]` and `[store]`.
+//!
+//! `document.rs` explains the `table!` declarations, whose doc comments become the reference manual. The validated
+//! forms are in `process`.
 
 use std::net::SocketAddr;
 use std::time::Duration;

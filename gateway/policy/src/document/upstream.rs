@@ -1,4 +1,6 @@
-//! `[upstream.NAME]` of a policy file.
+//! Declares the fields of `[upstream.NAME]` in a policy file: a service to which the gateway forwards requests.
+//!
+//! `document.rs` explains the `table!` declarations. The validated form is in `definitions/upstream.rs`.
 
 use std::time::Duration;
 

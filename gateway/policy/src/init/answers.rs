@@ -1,5 +1,7 @@
-//! Reads what the operator types for `oncegate init`, as an option or as the answer to a question.
-//! Each error is a rule that can follow the option's name.
+//! Parses what the operator types for `oncegate init`, as an option or as the answer to a question.
+//!
+//! The answers choose *recipes*, the ready-made policies in `policies/recipes`, and say how to fit them. Each error
+//! is worded to follow the option's name, as in "--api: must not have json twice".
 
 use std::collections::HashSet;
 use std::net::SocketAddr;
@@ -26,7 +28,7 @@ pub struct Starter {
     pub listen: Option<SocketAddr>,
     /// The kinds of API.
     pub api: Api,
-    /// Who the caller is.
+    /// What identifies the caller of a request.
     pub caller: Caller,
     /// The `style` of the webhooks.
     pub sender: &'static str,
@@ -35,7 +37,7 @@ pub struct Starter {
     pub operations: Option<Vec<Write>>,
 }
 
-/// A kind of API. Later recipes have no variant here; [`Api`] reads their names too.
+/// A kind of API. Recipes that were added later have no variant here, but [`Api`] accepts their names too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Kind {
@@ -66,7 +68,7 @@ impl Kind {
     }
 }
 
-/// The recipes that guard all paths below their own, by a key that the client sends.
+/// The *wide* recipes: those that guard all paths below their base path, by a key that the client sends.
 pub(super) const WIDE: [&str; 5] = ["json", "receipts", "aws", "proxy-retries", "openai"];
 
 /// The recipes that cannot be joined with another, each with the reason.
@@ -85,7 +87,7 @@ pub struct Api {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Part {
     pub(super) recipe: &'static Recipe,
-    /// Replaces [`Recipe::base_path`].
+    /// The path at which the recipe's routes begin. It replaces [`Recipe::base_path`].
     pub(super) path: String,
 }
 
@@ -115,11 +117,12 @@ impl FromStr for Api {
                 return Err(unknown(&format!("has the unknown kind {name:?}"), name, &names));
             };
             let base = recipe.base_path()?;
+            // Without a path from the operator, the recipe's own base path is used, with these exceptions.
             let path = path.unwrap_or(match base.as_str() {
-                // Forms have the root, so an API beside them needs a path.
+                // The recipe `forms` takes the root, so an API beside it needs another path.
                 "" if has_forms && name != "forms" => "/api",
                 "" => "/",
-                // The other recipe has the rest of `/v1`.
+                // The wide recipe beside it gets the rest of `/v1`.
                 _ if has_wide && name == "anthropic" => "/v1/messages",
                 base => base,
             });
@@ -175,10 +178,11 @@ impl FromStr for Caller {
                 ("cookie", Some(name)) => (&mut caller.cookie, name),
                 _ => return Err("must be `authorization`, `jwt`, `header:NAME`, `cookie:NAME`, a header and a cookie with a comma between them, or `anyone`".to_owned()),
             };
-            // The text is not quoted, because it may be a credential.
+            // The error does not quote the text, because it may be a credential.
             if HeaderName::try_from(name).is_err() {
                 return Err(format!("must have only the name of the {source}, without a value"));
             }
+            // The first header and the first cookie make the scope. Any others go into `further`.
             match slot {
                 None => *slot = Some(name.to_owned()),
                 Some(_) if source == "cookie" => caller.further.push(format!("cookie:{name}")),

@@ -1,7 +1,10 @@
-//! Writes the authenticator that finds the user behind a credential which changes, such as a refreshed token.
+//! Writes the `[auth.users]` table for `oncegate init`.
 //!
-//! Nothing is fetched here, so a policy can be written where the provider cannot be reached. Each error of a
-//! `parse` function is a rule that can follow the option's name.
+//! A credential can change between a request and its retry, as a refreshed token does. This authenticator finds the
+//! user behind the credential, so that both attempts have the same scope.
+//!
+//! Nothing is fetched here, so a policy can be written where the identity provider cannot be reached. Each error of
+//! a `parse` function is worded to follow the option's name.
 
 use oncegate_config::format::quoted;
 use toml_edit::Array;
@@ -24,13 +27,14 @@ const PROVIDER: &str = "identity";
 pub enum UserCheck {
     /// It verifies a JWT of this issuer, for one of these audiences.
     Jwt(Issuer, Vec<String>),
-    /// It asks an endpoint, and reads this field of the answer, or else the usual one.
+    /// It asks an endpoint, and reads the user from this field of the response. The default is `/sub` if the
+    /// endpoint's path contains `userinfo`, and otherwise `/id`.
     Userinfo(Userinfo, Option<JsonPointer>),
 }
 
 /// An OpenID provider.
 pub struct Issuer {
-    /// As its tokens have it.
+    /// The issuer's URL, exactly as its tokens have it in `iss`.
     url: String,
     endpoint: Endpoint,
     discovery_path: String,
@@ -90,7 +94,8 @@ impl Userinfo {
     }
 }
 
-/// The tables of the authenticator. `app` is the name of the application's upstream.
+/// The TOML text of the authenticator, and of the provider's upstream if it needs one. `app` is the name of the
+/// application's upstream.
 pub(super) fn text(
     check: &UserCheck,
     tenant: &[TenantField],
@@ -124,6 +129,7 @@ pub(super) fn text(
     table + &tenant + &endpoint.map(provider).unwrap_or_default()
 }
 
+/// The text of an authenticator that verifies JWTs.
 fn jwt(issuer: &Issuer, audiences: &[String]) -> String {
     let mut text = format!(
         "\n# A key belongs to the user in the token, also after a refresh. The provider's public keys are\n\
@@ -137,13 +143,14 @@ fn jwt(issuer: &Issuer, audiences: &[String]) -> String {
         audiences.iter().map(String::as_str).collect::<Array>(),
     );
     let is_cognito = issuer.endpoint.host.trim_start_matches("issuer-").starts_with("cognito-idp.");
-    // The id of an app client is never a URL.
+    // Cognito's access tokens have the id of the app client in `client_id`. Such an id is never a URL.
     if is_cognito && !audiences.iter().any(|audience| audience.contains("://")) {
         text += "audience_claim = \"client_id\"  # for Cognito's access tokens; its ID tokens have \"aud\"\n";
     }
     text
 }
 
+/// The text of an authenticator that asks an endpoint who the user is.
 fn forward(userinfo: &Userinfo, field: Option<&JsonPointer>, caller: &Caller, app: &str) -> String {
     let is_openid = userinfo.path.to_ascii_lowercase().contains("userinfo");
     let field = field.map_or(if is_openid { "/sub" } else { "/id" }, JsonPointer::as_str);
@@ -161,6 +168,7 @@ fn forward(userinfo: &Userinfo, field: Option<&JsonPointer>, caller: &Caller, ap
     )
 }
 
+/// The text of the upstream for the identity provider.
 fn provider(endpoint: &Endpoint) -> String {
     let mut text = format!(
         "\n[upstream.{PROVIDER}]\nendpoints = [{}]\n\
@@ -174,6 +182,7 @@ fn provider(endpoint: &Endpoint) -> String {
     text
 }
 
+/// Refuses plain HTTP, unless the endpoint is on this machine or in a private network.
 fn check_transport(endpoint: &Endpoint) -> Result<(), &'static str> {
     let is_private = endpoint.is_localhost()
         || endpoint.has_private_name()

@@ -1,4 +1,7 @@
-//! Puts the operator's caller into a route of a recipe, with the settings that depend on the scope.
+//! Applies the option `--caller` of `oncegate init` to a route of a *recipe*, which is a ready-made policy.
+//!
+//! The option says which header or cookie identifies a caller. That becomes the route's `scope`, which keeps the
+//! keys of different callers apart. The settings that depend on the scope are adjusted with it.
 
 use toml_edit::{Array, InlineTable, Item, Table};
 
@@ -6,7 +9,8 @@ use super::answers::Caller;
 use super::authenticator;
 use super::edit::{set, set_with_comment};
 
-/// Replaces a scope by a header or a cookie. Any other scope stays: it does not name a caller.
+/// Replaces the route's scope by the caller's header and cookie. A route whose scope has neither a header nor a
+/// cookie stays unchanged, because its scope does not name a caller.
 pub(super) fn put(caller: &Caller, route: &mut Table) {
     let had_header = has_scope(route, "header");
     let had_cookie = has_scope(route, "cookie");
@@ -14,15 +18,16 @@ pub(super) fn put(caller: &Caller, route: &mut Table) {
         return;
     }
     let cookie = caller.cookie.as_deref();
-    // A fallback belongs to the recipe's own header.
-    let own = route.get("scope").and_then(|scope| scope.get("header")?.as_str());
-    let is_own = own
+    // The recipe's `scope_fallback` is only right for the recipe's own header, without a cookie.
+    let recipe_header = route.get("scope").and_then(|scope| scope.get("header")?.as_str());
+    let is_recipe_header = recipe_header
         .zip(caller.header.as_deref())
-        .is_some_and(|(one, other)| one.eq_ignore_ascii_case(other));
-    if !is_own || cookie.is_some() {
+        .is_some_and(|(in_recipe, given)| in_recipe.eq_ignore_ascii_case(given));
+    if !is_recipe_header || cookie.is_some() {
         route.remove("scope_fallback");
     }
-    // A recipe with only a cookie guards browsers. A program that repeats a form may mean it.
+    // A recipe with only a cookie guards browsers, so it gets the header only if no cookie is given. A program that
+    // sends the same form twice may do so on purpose.
     let header = caller.header.as_deref().filter(|_| had_header || cookie.is_none());
     let fields = [("header", header), ("cookie", cookie)];
     let scope: InlineTable =
@@ -54,7 +59,8 @@ pub(super) fn put(caller: &Caller, route: &mut Table) {
         (Some(_) | None, Some(_)) | (Some(_), None) => {}
     }
 
-    // Without callers, a write of anybody else would end the protection of a double click.
+    // `only_consecutive` needs callers: with a shared scope, a write by anybody else would end the protection
+    // against a double click.
     if header.is_none() && cookie.is_none() {
         route.remove("only_consecutive");
     }
@@ -65,7 +71,8 @@ pub(super) fn put(caller: &Caller, route: &mut Table) {
     }
 }
 
-/// As [`put`], for a caller whom the authenticator finds.
+/// As [`put`], but makes the authenticator the scope, so that a key belongs to the user and not to a credential.
+/// Routes for which that does not work get the scope from `put`.
 pub(super) fn put_user(caller: &Caller, route: &mut Table) -> Result<(), String> {
     let had_header = has_scope(route, "header");
     let had_cookie = has_scope(route, "cookie");
@@ -76,7 +83,8 @@ pub(super) fn put_user(caller: &Caller, route: &mut Table) -> Result<(), String>
                 .to_owned(),
         );
     }
-    // Where keys are derived, a sign-in has one too. With a visitor's cookies it would be refused.
+    // A route with `only_consecutive` derives keys, so a sign-in has a key too. The authenticator would refuse that
+    // request, because it has only the cookies of a visitor.
     let would_lock_out =
         caller.cookie.is_some() && !caller.is_jwt && route.contains_key("only_consecutive");
     if !had_header || would_lock_out {
@@ -91,8 +99,8 @@ pub(super) fn put_user(caller: &Caller, route: &mut Table) -> Result<(), String>
     let cookie = caller.cookie.iter().map(|name| format!("cookie:{name}"));
     let mut credentials: Vec<String> = caller.header.iter().cloned().chain(cookie).collect();
     // The recipe's own fallback stays, such as the header in which some SDKs send an API key.
-    let own = route.get("scope_fallback").and_then(Item::as_str).map(str::to_owned);
-    for name in caller.further.iter().cloned().chain(own) {
+    let recipe_fallback = route.get("scope_fallback").and_then(Item::as_str).map(str::to_owned);
+    for name in caller.further.iter().cloned().chain(recipe_fallback) {
         let is_same = |other: &String| match name.starts_with("cookie:") {
             true => *other == name,
             false => other.eq_ignore_ascii_case(&name),
@@ -103,7 +111,7 @@ pub(super) fn put_user(caller: &Caller, route: &mut Table) -> Result<(), String>
     }
     let comment = "an API key or a guest is its own caller";
     set_with_comment(route, "scope_fallback", Array::from_iter(credentials), comment);
-    // One user may have several browsers, and each has its own session.
+    // One user may have several browsers, each with its own session. So a stored cookie must not be replayed.
     if keeps_cookies(route) {
         route.remove("replay_keep");
     }
@@ -115,8 +123,10 @@ pub(super) fn has_scope(route: &Table, field: &str) -> bool {
     route.get("scope").is_some_and(|scope| scope.get(field).is_some())
 }
 
-/// Whether the route stores `Set-Cookie`, so that its records must be sealed.
+/// Whether the route stores `Set-Cookie`, so that its records must be encrypted.
 pub(super) fn keeps_cookies(route: &Table) -> bool {
-    let kept = route.get("replay_keep").and_then(Item::as_array).into_iter().flatten();
-    kept.filter_map(|name| name.as_str()).any(|name| name.eq_ignore_ascii_case("set-cookie"))
+    let kept_headers = route.get("replay_keep").and_then(Item::as_array).into_iter().flatten();
+    kept_headers
+        .filter_map(|name| name.as_str())
+        .any(|name| name.eq_ignore_ascii_case("set-cookie"))
 }

@@ -1,4 +1,5 @@
-//! Reads and changes the parsed text of a recipe. Its comments stay.
+//! Helpers with which `oncegate init` reads and changes the TOML of a *recipe*, which is a ready-made policy. They
+//! use `toml_edit`, so the recipe's comments are preserved.
 
 use toml_edit::{Array, DocumentMut, Item, Table, TableLike, Value};
 
@@ -6,12 +7,16 @@ use toml_edit::{Array, DocumentMut, Item, Table, TableLike, Value};
 pub(super) const EVERY_PATH: &str = "/{*rest}";
 
 pub(super) fn routes(document: &DocumentMut) -> impl Iterator<Item = &Table> {
-    document.get("route").and_then(Item::as_array_of_tables).into_iter().flat_map(|all| all.iter())
+    document
+        .get("route")
+        .and_then(Item::as_array_of_tables)
+        .into_iter()
+        .flat_map(|tables| tables.iter())
 }
 
 pub(super) fn routes_mut(document: &mut DocumentMut) -> impl Iterator<Item = &mut Table> {
     let routes = document.get_mut("route").and_then(Item::as_array_of_tables_mut);
-    routes.into_iter().flat_map(|all| all.iter_mut())
+    routes.into_iter().flat_map(|tables| tables.iter_mut())
 }
 
 pub(super) fn is_guarded(route: &Table) -> bool {
@@ -24,8 +29,9 @@ pub(super) fn path(route: &Table) -> &str {
 
 /// Whether the route matches every request.
 pub(super) fn takes_all(route: &Table) -> bool {
-    let limits = |name| route.get("match").is_some_and(|matching| matching.get(name).is_some());
-    path(route) == EVERY_PATH && !limits("methods") && !limits("host")
+    let is_limited_by =
+        |name| route.get("match").is_some_and(|matching| matching.get(name).is_some());
+    path(route) == EVERY_PATH && !is_limited_by("methods") && !is_limited_by("host")
 }
 
 /// Replaces a value and keeps its comments, or adds it.
@@ -48,8 +54,8 @@ pub(super) fn set_with_comment(table: &mut Table, key: &str, value: impl Into<Va
     }
 }
 
-/// Sets the path of a route. A guarded route also takes the other spellings of a path that it was
-/// moved to.
+/// Sets the path of a route. If a guarded route is narrowed from every path to one, it gets `variants = true`, so
+/// that another letter case or a trailing slash does not bypass it.
 pub(super) fn set_path(route: &mut Table, new: &str) {
     let needs_variants = is_guarded(route) && path(route) == EVERY_PATH;
     let Some(matching) = route.get_mut("match").and_then(Item::as_table_like_mut) else { return };
@@ -77,7 +83,7 @@ pub(super) fn remove_comments(table: &mut Table) {
     table.iter_mut().filter_map(|(_, item)| item.as_table_mut()).for_each(remove_comments);
 }
 
-/// The text of one entry of the top level, with the comments above it.
+/// The TOML text of one top-level entry, with the comments above it.
 pub(super) fn text_of(key: &str, item: Item) -> String {
     let mut document = DocumentMut::new();
     document.insert(key, item);

@@ -1,19 +1,21 @@
-//! What changes in a recipe because other recipes stand beside it.
+//! Adjusts the routes of a *recipe* (a ready-made policy) when `oncegate init --api` combines it with others.
 //!
-//! A request must keep the route that the same `--api` gave it in earlier releases. On another route, its
-//! retry would not find its record.
+//! The same `--api` must give a request the same route as in earlier releases. On another route, its retry would
+//! not find its record.
 
 use toml_edit::DocumentMut;
 
 use super::answers::{Part, WIDE};
 use super::edit;
 
-/// The recipes that leave every method but POST to a wide one around them.
+/// The recipes that guard only POST if their path is below that of a recipe in `WIDE`. That recipe then gets the
+/// other methods.
 const LEAVE_METHODS: [&str; 3] = ["forms", "openai", "anthropic"];
 
-/// Fits the routes of `part`, which is one of `parts`.
+/// Adjusts `document`, the recipe of `part`. `parts` has all chosen recipes with their paths, including `part`.
 pub(super) fn fit(document: &mut DocumentMut, part: &Part, parts: &[Part]) {
     let name = part.recipe.name;
+    // Whether another recipe guards a whole tree of paths that contains this one, as `/` contains `/v1`.
     let is_surrounded = parts.iter().any(|other| {
         let below = part.path.strip_prefix(other.path.trim_end_matches('/'));
         WIDE.contains(&other.recipe.name)

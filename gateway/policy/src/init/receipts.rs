@@ -1,4 +1,9 @@
-//! `init --receipts`: a route for each handler that keeps receipts, before the route of the recipe `json`.
+//! The option `--receipts` of `oncegate init`: adds a route for each handler of the application that keeps
+//! receipts.
+//!
+//! A *receipt* is a row that the application writes in the same transaction as its work. With it, the application
+//! recognises a request that has run, so the gateway can safely send the request again. The new routes come before
+//! the route of the recipe (ready-made policy) `json`.
 
 use std::str::FromStr;
 
@@ -33,7 +38,8 @@ impl FromStr for ReceiptHandler {
     }
 }
 
-/// The recipes to join. With handlers, `receipts` means `json`, which gets their routes.
+/// The recipes to join. If handlers are named, the recipe `json` replaces the recipe `receipts`, and `add_routes`
+/// later adds their routes to it.
 pub(super) fn parts_for(parts: &[Part], handlers: &[ReceiptHandler]) -> Result<Vec<Part>, String> {
     let mut parts = parts.to_vec();
     if !handlers.is_empty() {
@@ -48,11 +54,12 @@ pub(super) fn parts_for(parts: &[Part], handlers: &[ReceiptHandler]) -> Result<V
     Ok(parts)
 }
 
-/// Without handlers, the recipe `receipts` has one route for every path. Scripts and stored records rely on that.
+/// Turns the recipe `receipts` into one route for every path and method. This is what `--api receipts` writes if no
+/// handler is named, and existing scripts and stored records rely on that.
 pub(super) fn cover_every_path(document: &mut DocumentMut) {
     let Some(mut route) = edit::routes(document).next().cloned() else { return };
     edit::set_path(&mut route, edit::EVERY_PATH);
-    // A handler without receipts may redirect after it has acted.
+    // The recipe's `settle` is not safe for every path: a handler without receipts may redirect after it has acted.
     route.remove("settle");
     if let Some(matching) = route.get_mut("match").and_then(Item::as_table_like_mut) {
         matching.remove("methods");
@@ -66,20 +73,20 @@ pub(super) fn cover_every_path(document: &mut DocumentMut) {
 
 /// Adds a copy of the recipe's guarded route for each handler.
 pub(super) fn add_routes(document: &mut DocumentMut, handlers: &[ReceiptHandler]) {
-    let Some(mut model) = edit::routes(document).find(|route| edit::is_guarded(route)).cloned()
+    let Some(mut template) = edit::routes(document).find(|route| edit::is_guarded(route)).cloned()
     else {
         return;
     };
-    edit::remove_comments(&mut model);
-    model.decor_mut().set_prefix("\n# This handler keeps receipts, so it runs exactly once.\n");
+    edit::remove_comments(&mut template);
+    template.decor_mut().set_prefix("\n# This handler keeps receipts, so it runs exactly once.\n");
     let comment = "after any failure, the gateway sends the request again";
-    edit::set_with_comment(&mut model, "receipts", true, comment);
+    edit::set_with_comment(&mut template, "receipts", true, comment);
     let settle = InlineTable::from_iter([("unknown", Array::from_iter([302_i64]))]);
     let comment = "a redirect without a receipt, as for maintenance, is not final";
-    edit::set_with_comment(&mut model, "settle", settle, comment);
+    edit::set_with_comment(&mut template, "settle", settle, comment);
     let writes: Vec<Write> = handlers.iter().map(|handler| handler.0.clone()).collect();
     let named = distinct(&writes).into_iter().map(|(name, write)| {
-        let mut route = model.clone();
+        let mut route = template.clone();
         edit::set(&mut route, "operation", name);
         edit::set_path(&mut route, write.path.as_str());
         edit::set_method(&mut route, &write.method);

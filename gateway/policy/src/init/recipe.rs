@@ -1,7 +1,8 @@
-//! The recipes: the files of `policies/recipes`, which are compiled into the program.
+//! The *recipes*: ready-made policies, from which `oncegate init` builds a first one. They are the files of
+//! `policies/recipes`, which are compiled into the binary.
 //!
-//! A recipe is a whole policy, not a template. `docs/guide/recipes.md` has the conventions by which
-//! `init` finds what it may change in one.
+//! A recipe is a whole policy, not a template. `docs/guide/recipes.md` has the conventions by which `init` finds
+//! what it may change in one.
 
 use toml_edit::{DocumentMut, Item, Table};
 
@@ -25,11 +26,12 @@ const ASKS_FOR_CALLER: &str = "# whose key it is";
 /// Begins the comment of a line whose value the operator has to replace.
 const EXAMPLE: &str = "# an example:";
 
-/// The lines of a policy that are still the example of a recipe, each with its number. An operator who really means
-/// that value removes the comment.
+/// The lines of a policy that still have the example value from a recipe, each with its line number. An operator
+/// who really means that value removes the comment.
 pub fn example_lines(policy: &str) -> impl Iterator<Item = (usize, &str)> {
-    let is_of_recipe =
-        |line: &str| RECIPES.iter().any(|recipe| recipe.text.lines().any(|own| own == line));
+    let is_of_recipe = |line: &str| {
+        RECIPES.iter().any(|recipe| recipe.text.lines().any(|recipe_line| recipe_line == line))
+    };
     let lines = (1..).zip(policy.lines().map(str::trim));
     lines.filter(move |(_, line)| line.contains(EXAMPLE) && is_of_recipe(line))
 }
@@ -54,11 +56,12 @@ impl Recipe {
         self.text.parse().map_err(|error| format!("the recipe {} is broken: {error}", self.name))
     }
 
-    /// The segments with which all its guarded paths begin, without a final slash.
+    /// The path with which all its guarded routes begin, without a final slash. For `/v1/{*rest}` that is `/v1`.
     pub(super) fn base_path(&self) -> Result<String, String> {
         let document = self.document()?;
         let guarded = edit::routes(&document).filter(|route| edit::is_guarded(route));
-        let segments = |route| edit::path(route).split('/').filter(|one| !one.starts_with("{*"));
+        let segments =
+            |route| edit::path(route).split('/').filter(|segment| !segment.starts_with("{*"));
         let mut paths = guarded.map(segments);
         let mut common: Vec<&str> = paths.next().map(Iterator::collect).unwrap_or_default();
         for path in paths {
@@ -68,6 +71,7 @@ impl Recipe {
         Ok(common.join("/").trim_end_matches('/').to_owned())
     }
 
+    /// Whether a route has a `scope` that the operator must choose.
     pub(super) fn asks_for_caller(&self) -> bool {
         let asks = |route: &Table| {
             let scope = route.get("scope").and_then(Item::as_value);

@@ -1,4 +1,7 @@
-//! Fits recipes to the operator's answers, and joins them: their upstreams, plugins and routes.
+//! Writes the upstreams, plugins and routes for `oncegate init`.
+//!
+//! They come from *recipes*, the ready-made policies in `policies/recipes`. Each chosen recipe is fitted to the
+//! operator's answers (`fit`), and the results are joined into one text (`join`).
 
 use std::collections::HashMap;
 
@@ -21,7 +24,7 @@ const UPSTREAM: &str = "app";
 /// The operation of a recipe's last route, which takes all other requests.
 const EVERYTHING_ELSE: &str = "everything-else";
 
-/// The answers that apply to each recipe.
+/// The operator's answers that apply to each recipe. `Starter` and `Setup` explain the fields.
 #[derive(Clone, Copy)]
 pub(super) struct Answers<'a> {
     pub(super) upstream: &'a Endpoint,
@@ -37,25 +40,27 @@ pub(super) struct Answers<'a> {
     pub(super) receipts: &'a [ReceiptHandler],
 }
 
-/// Recipes, as parts of one policy.
+/// The joined recipes, which become part of one policy.
 #[derive(Default)]
 pub(crate) struct Joined {
-    /// What they set in `[listener]`.
+    /// What the recipes set in `[listener]`.
     pub(super) listener: Table,
-    /// Everything else but `edition`.
+    /// The TOML text of all their other tables. It has no `edition`.
     pub(super) text: String,
+    /// Whether a route stores `Set-Cookie`, so that records must be encrypted.
     pub(crate) stores_cookies: bool,
 }
 
-/// Which answers have found a place in a recipe.
+/// Which of the operator's answers have had an effect on a recipe.
 #[derive(Default)]
 struct Used {
     key_header: bool,
+    /// Whether a route has the authenticator as its scope.
     user: bool,
 }
 
 impl Used {
-    /// An answer without effect would let the operator believe in a protection that is not there.
+    /// Refuses an answer that had no effect. It would let the operator believe in a protection that is not there.
     fn check(&self, answers: Answers<'_>) -> Result<(), &'static str> {
         let jwt = answers.caller.filter(|caller| caller.is_jwt);
         if answers.key_header.is_some() && !self.key_header {
@@ -78,6 +83,8 @@ impl Used {
     }
 }
 
+/// Fits each recipe to the answers, and concatenates them. The result ends with one route for all other requests,
+/// unless a recipe's route already takes them.
 pub(super) fn join(parts: &[Part], answers: Answers<'_>) -> Result<Joined, String> {
     let mut joined = Joined::default();
     let mut first_upstream = None;
@@ -94,6 +101,7 @@ pub(super) fn join(parts: &[Part], answers: Answers<'_>) -> Result<Joined, Strin
         if let Some(Item::Table(listener)) = document.remove("listener") {
             joined.listener.extend(listener);
         }
+        // A policy can have only one catch-all route. The first recipe's is kept for the end.
         if let Some(routes) = document.get_mut("route").and_then(Item::as_array_of_tables_mut) {
             let is_last = |route: &Table| {
                 route.get("operation").and_then(Item::as_str) == Some(EVERYTHING_ELSE)
@@ -105,7 +113,8 @@ pub(super) fn join(parts: &[Part], answers: Answers<'_>) -> Result<Joined, Strin
         match &first_upstream {
             None => first_upstream = Some(upstream),
             Some(first) if *first == upstream => drop(document.remove("upstream")),
-            // Such as a longer timeout, which must not change the routes of another recipe.
+            // This recipe has other upstream settings, such as a longer timeout. It gets an upstream of its own, so
+            // that the routes of other recipes are not affected.
             Some(_) => rename_upstream(&mut document, part.recipe.name),
         }
         takes_all |= edit::routes(&document).any(edit::takes_all);
@@ -134,15 +143,18 @@ pub(super) fn join(parts: &[Part], answers: Answers<'_>) -> Result<Joined, Strin
     Ok(joined)
 }
 
+/// Applies the answers to one recipe. Also returns the recipe that was used, because `webhooks` is replaced by the
+/// sender's own recipe if there is one.
 fn fit(part: &Part, answers: Answers<'_>) -> Result<(&'static Recipe, DocumentMut), String> {
-    let has_sender = part.recipe.name == "webhooks";
-    let of_sender = Recipe::named(&format!("webhooks-{}", answers.sender)).filter(|_| has_sender);
-    let recipe = of_sender.unwrap_or(part.recipe);
+    let is_webhooks = part.recipe.name == "webhooks";
+    let sender_recipe =
+        Recipe::named(&format!("webhooks-{}", answers.sender)).filter(|_| is_webhooks);
+    let recipe = sender_recipe.unwrap_or(part.recipe);
     let mut document = recipe.document()?;
     if recipe.name == "receipts" {
         receipts::cover_every_path(&mut document);
     }
-    if has_sender {
+    if is_webhooks {
         set_style(&mut document, answers.sender);
     }
     set_endpoint(&mut document, answers.upstream);
@@ -169,12 +181,14 @@ fn fit(part: &Part, answers: Answers<'_>) -> Result<(&'static Recipe, DocumentMu
     Ok((recipe, document))
 }
 
+/// Replaces the fingerprint mode `media-type` by `multipart`, because the function `load` of the released API
+/// cannot express the former.
 fn use_released_comparison(route: &mut Table) {
     if let Some(fingerprint) = route.get_mut("fingerprint").and_then(Item::as_table_like_mut)
         && fingerprint.get("mode").and_then(Item::as_str) == Some("media-type")
     {
         set(fingerprint, "mode", "multipart");
-        // The comment describes the other mode.
+        // Remove the recipe's comment, which describes the replaced mode.
         fingerprint.fmt();
         if let Some(inline) = route.get_mut("fingerprint").and_then(Item::as_value_mut) {
             inline.decor_mut().clear();
@@ -182,6 +196,7 @@ fn use_released_comparison(route: &mut Table) {
     }
 }
 
+/// Sets `style`, the sender of the webhooks, in every plugin that has this setting.
 fn set_style(document: &mut DocumentMut, sender: &str) {
     let Some(plugins) = document.get_mut("plugin").and_then(Item::as_table_mut) else { return };
     for (_, plugin) in plugins.iter_mut() {
@@ -195,7 +210,8 @@ fn set_style(document: &mut DocumentMut, sender: &str) {
 
 fn set_endpoint(document: &mut DocumentMut, endpoint: &Endpoint) {
     let upstreams = document.get_mut("upstream").and_then(Item::as_table_mut);
-    let Some(upstream) = upstreams.and_then(|all| all.get_mut(UPSTREAM)?.as_table_mut()) else {
+    let Some(upstream) = upstreams.and_then(|tables| tables.get_mut(UPSTREAM)?.as_table_mut())
+    else {
         return;
     };
     set(upstream, "endpoints", Array::from_iter([endpoint.to_string()]));
@@ -225,7 +241,8 @@ fn rename_upstream(document: &mut DocumentMut, name: &str) {
 /// Replaces `base` by `to` at the beginning of the paths.
 fn move_routes(document: &mut DocumentMut, base: &str, to: &str) {
     for route in edit::routes_mut(document) {
-        // Every path begins with the empty base, also that of a page which must stay where it is.
+        // Every path begins with an empty base. Then only guarded routes move, because an unguarded one is for a
+        // page that must stay where it is.
         if base.is_empty() && !edit::is_guarded(route) {
             continue;
         }
@@ -241,24 +258,25 @@ fn move_routes(document: &mut DocumentMut, base: &str, to: &str) {
     }
 }
 
-/// Replaces the recipe's routes by a copy of its first one for each operation, in shadow mode.
+/// Replaces the recipe's routes by one route for each OpenAPI operation. Each is a copy of the first guarded route,
+/// in shadow mode, which only observes requests.
 fn watch_operations(
     document: &mut DocumentMut,
     operations: &[Write],
     key_headers: &HashMap<String, String>,
 ) {
-    let Some(mut model) = edit::routes(document).find(|route| edit::is_guarded(route)).cloned()
+    let Some(mut template) = edit::routes(document).find(|route| edit::is_guarded(route)).cloned()
     else {
         return;
     };
-    model.decor_mut().set_prefix(
+    template.decor_mut().set_prefix(
         "\n# These routes only observe (shadow mode). When `oncegate shadow report` approves one, \
          remove its `mode` line.\n",
     );
-    set(&mut model, "mode", "shadow");
+    set(&mut template, "mode", "shadow");
     let mut routes = ArrayOfTables::new();
     for (name, operation) in distinct(operations) {
-        let mut route = model.clone();
+        let mut route = template.clone();
         set(&mut route, "operation", name);
         edit::set_path(&mut route, operation.path.as_str());
         edit::set_method(&mut route, &operation.method);
@@ -266,7 +284,8 @@ fn watch_operations(
             key_header::prepend(document, &mut route, header);
         }
         routes.push(route);
-        edit::remove_comments(&mut model);
+        // Only the first copy keeps the comments.
+        edit::remove_comments(&mut template);
     }
     document.insert("route", routes.into());
 }

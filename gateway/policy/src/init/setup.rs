@@ -1,5 +1,7 @@
-//! Makes a whole policy from the joined recipes and what belongs to one installation: the listener,
-//! the store and the sealing key.
+//! Assembles and validates the policy file that `oncegate init` writes.
+//!
+//! `routes` provides the routes, from ready-made policies (*recipes*). This module adds what belongs to one
+//! installation: the listener, the store, and the *sealing key*, which encrypts stored responses.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -17,8 +19,8 @@ use super::routes::{self, Answers, Joined};
 use crate::definitions::tenant::TenantField;
 use crate::loading::loader::{LoadedConfig, load_generated};
 
-/// The sections that find or open stored records. With other ones, finished requests would run
-/// again or become unknown.
+/// The sections that are copied from a policy file that `init` replaces. They are needed to find or decrypt stored
+/// records. With other values, finished requests would run again or get an unknown outcome.
 const KEPT_SECTIONS: [&str; 4] = ["store", "secrets", "sealing", "sealing_keys"];
 
 /// What `oncegate init` knows beside the fields of [`Starter`].
@@ -27,7 +29,7 @@ const KEPT_SECTIONS: [&str; 4] = ["store", "secrets", "sealing", "sealing_keys"]
 pub struct Setup {
     /// No caller was named, so each recipe keeps its own scope.
     pub keeps_scopes: bool,
-    /// Without it, a key belongs to the caller's credential itself.
+    /// How the gateway finds the user behind a credential. With `None`, a key belongs to the credential itself.
     pub user_check: Option<UserCheck>,
     /// The claims or fields that name the tenant, beside the usual claims of a JWT.
     pub tenant: Vec<TenantField>,
@@ -41,7 +43,7 @@ pub struct Setup {
     pub store: Option<String>,
     /// The text of the file that the policy replaces.
     pub replaced: Option<String>,
-    /// The policy must have only what the released `load` can express.
+    /// Whether the policy may have only settings that the function `load` of the released API can express.
     pub(crate) is_for_released_load: bool,
 }
 
@@ -50,9 +52,9 @@ pub struct Setup {
 pub struct FirstPolicy {
     /// In TOML.
     pub text: String,
-    /// The policy as a gateway reads it, without the kept sections.
+    /// The policy as a gateway reads it, without the sections in `kept`.
     pub loaded: LoadedConfig,
-    /// The sections that it has from the replaced file.
+    /// The names of the sections that were copied from the replaced file.
     pub kept: Vec<&'static str>,
     /// The URL of the store that it names.
     pub store: Option<String>,
@@ -60,7 +62,7 @@ pub struct FirstPolicy {
     pub has_secret: bool,
 }
 
-/// Whether a recipe cannot know what identifies a caller.
+/// Whether the operator must say what identifies a caller, because a chosen recipe has no good default.
 pub fn needs_caller(api: &Api) -> bool {
     api.parts.iter().any(|part| part.recipe.asks_for_caller())
 }
@@ -72,7 +74,8 @@ pub fn has_policies(directory: &Path) -> bool {
     parsed.any(|dict| dict.contains_key("route") || dict.contains_key("store"))
 }
 
-/// `sealing_key` is 32 random bytes in base64. It is used only if the replaced file had no sealing.
+/// Generates and validates the policy. `sealing_key` is 32 random bytes in base64. It is used only if a route
+/// stores cookies and the replaced file had no sealing.
 pub fn first_policy(
     starter: &Starter,
     setup: &Setup,
@@ -116,12 +119,14 @@ pub fn first_policy(
         ),
         false => String::new(),
     };
-    // Without the kept sections: they may need an environment that only the gateway has.
+    // Validate without the sections of the replaced file: they may need environment variables that only the gateway
+    // has.
     let loaded = validate(&[text.as_str(), &store, &sealing].concat())?;
 
     let mut sections = kept_sections(setup.replaced.as_deref().unwrap_or_default())?;
     let kept: Vec<&str> = sections.iter().map(|(name, _)| *name).collect();
     let mut store_url = setup.store.clone();
+    // The `[store]` of the replaced file takes precedence. The new URL is used only if that section has none.
     if let Some((_, Item::Table(old))) = sections.iter_mut().find(|(name, _)| *name == "store") {
         store.clear();
         match (old.get("url").and_then(Item::as_str), &setup.store) {
@@ -177,6 +182,7 @@ fn validate(text: &str) -> Result<LoadedConfig, String> {
     }
 }
 
+/// Extracts the sections in `KEPT_SECTIONS` from the text of the replaced file.
 fn kept_sections(replaced: &str) -> Result<Vec<(&'static str, Item)>, String> {
     let Ok(mut document) = replaced.parse::<DocumentMut>() else {
         // The parser's error is not shown, because it quotes the line, which may be the key.
@@ -189,7 +195,8 @@ fn kept_sections(replaced: &str) -> Result<Vec<(&'static str, Item)>, String> {
         };
     };
     let section = |name| {
-        // After the routes, only a table with a header is at the top level.
+        // The section is written after the routes. There it needs a `[header]`, because dotted keys or an inline
+        // table would become part of the preceding table.
         let mut table = document.remove(name)?.into_table().ok()?;
         table.set_dotted(false);
         table.set_implicit(false);

@@ -1,7 +1,7 @@
 //! Finds the address and token of the admin API in policy files, even in invalid ones.
 //!
 //! Operators need the admin API most when a reload has been refused. So errors in other fields are
-//! ignored. If a file has a syntax error, only these lines of `[admin]` are parsed.
+//! ignored. If a file has a syntax error, only the lines of `[admin]` with address and token are parsed.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -47,6 +47,8 @@ pub fn admin_address(files: Option<&Path>, env: &Environment) -> Result<SocketAd
 }
 
 fn read_section(files: Option<&Path>, env: &Environment) -> Result<AdminDocument, Problems> {
+    // Three kinds of error are collected separately, because each matters only in some cases: syntax errors
+    // (`report`), unreadable files (`unreadable`) and invalid fields (`errors`). `close` fails if there is any.
     let report = Report::default();
     let unreadable = Report::default();
     let mut sources = Vec::new();
@@ -86,11 +88,13 @@ fn parse_leniently(path: &Path, text: &str) -> Result<Dict, SyntaxError> {
 
 /// Extracts the `address`, `token` and `token_file` lines of `[admin]` (TOML) or `admin:` (YAML).
 fn admin_lines(text: &str) -> String {
-    let bare = |line: &str| line.split('#').next().unwrap_or_default().trim_end().to_owned();
-    let mut lines = text.lines().skip_while(|line| !matches!(&*bare(line), "[admin]" | "admin:"));
+    let without_comment =
+        |line: &str| line.split('#').next().unwrap_or_default().trim_end().to_owned();
+    let mut lines =
+        text.lines().skip_while(|line| !matches!(&*without_comment(line), "[admin]" | "admin:"));
     let Some(first) = lines.next() else { return String::new() };
     let is_toml = first.starts_with('[');
-    let is_next = |line: &&str| match is_toml {
+    let begins_next_section = |line: &&str| match is_toml {
         true => line.trim_start().starts_with('['),
         false => !line.starts_with([' ', '\t', '#']) && !line.trim().is_empty(),
     };
@@ -98,8 +102,8 @@ fn admin_lines(text: &str) -> String {
         let line = line.trim_start();
         line.starts_with("address") || line.starts_with("token")
     };
-    let own = lines.take_while(|line| !is_next(line)).filter(is_needed);
-    [first].into_iter().chain(own).collect::<Vec<_>>().join("\n")
+    let needed = lines.take_while(|line| !begins_next_section(line)).filter(is_needed);
+    [first].into_iter().chain(needed).collect::<Vec<_>>().join("\n")
 }
 
 #[cfg(test)]

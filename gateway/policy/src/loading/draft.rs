@@ -1,4 +1,8 @@
-//! Policy files that are being edited. An edit keeps their comments and layout.
+//! A `Draft` holds the policy files in memory while a command such as `oncegate overlap` edits them. An edit keeps
+//! their comments and layout.
+//!
+//! The edits concern `overlap`, the setting in which a route keeps its previous key settings for a while, and the
+//! definitions to which those refer.
 
 mod edit;
 mod toml;
@@ -81,8 +85,8 @@ impl Draft {
         load_parsed(self.sources(), env)
     }
 
-    /// A copy for [`Self::policy_set`] or [`Self::load`] in which no route has tables in `overlap`. After a change,
-    /// those may name what no longer exists.
+    /// A copy for [`Self::policy_set`] or [`Self::load`] in which no route has tables in `overlap`. After a change
+    /// of the policy, those tables may name definitions that no longer exist. `overlap = "none"` stays.
     pub fn without_overlaps(&self) -> Self {
         let mut copy = self.clone();
         for file in &mut copy.files {
@@ -98,7 +102,7 @@ impl Draft {
 
     /// The guarded routes.
     pub fn routes(&self) -> Vec<DraftRoute> {
-        let mut all = Vec::new();
+        let mut guarded_routes = Vec::new();
         for file in &self.files {
             let routes = file.dict.get("route").and_then(DictValue::as_array).unwrap_or_default();
             for (position, route) in routes.iter().map(|route| json!(route)).enumerate() {
@@ -110,10 +114,10 @@ impl Draft {
                 let operation = operation.to_owned();
                 let file = Arc::clone(&file.path);
                 let guarded = DraftRoute { operation, file, position, overlaps };
-                all.extend(route.get("key").map(|_| guarded));
+                guarded_routes.extend(route.get("key").map(|_| guarded));
             }
         }
-        all
+        guarded_routes
     }
 
     /// Edits one file. The new text is parsed again, and must differ from the old one by exactly these edits. If it
@@ -123,6 +127,7 @@ impl Draft {
             return Err(format!("{}: is not a file of the policy", path.display()));
         };
         let is_toml = path.extension().is_some_and(|ending| ending.eq_ignore_ascii_case("toml"));
+        // The editors work with `\n`. Windows line endings are restored afterwards.
         let text = file.text.replace("\r\n", "\n");
         let mut edited = if is_toml { toml::edit(&text, edits) } else { yaml::edit(&text, edits) };
         if file.text.contains("\r\n") {
@@ -160,7 +165,7 @@ impl Draft {
     }
 }
 
-/// An empty section is the same as none.
+/// Compares two parsed policies. An empty section is the same as none.
 fn same_policy(one: Value, other: Value) -> bool {
     let [one, other] = [one, other].map(|mut policy| {
         if let Value::Object(fields) = &mut policy {

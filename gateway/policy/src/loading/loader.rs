@@ -1,4 +1,5 @@
-//! Reads the policy files, merges the environment, and runs the validation.
+//! Loads a policy: reads its files, lets environment variables override the settings sections, and runs the
+//! validation. All errors are collected in a `Report`, so that the operator sees them together.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -48,7 +49,7 @@ pub fn load(source: &Source) -> Result<LoadedConfig, Problems> {
     assemble(read_files(&source.path, &report), &source.env, report)
 }
 
-/// Validates a policy that the program has made, like a file.
+/// Validates a policy that the gateway has generated, as it would validate a file.
 pub(crate) fn load_generated(dict: Dict, env: &Environment) -> Result<LoadedConfig, Problems> {
     assemble(Files::generated(dict), env, Report::default())
 }
@@ -60,7 +61,7 @@ pub fn load_policy_set(path: &Path) -> Result<PolicySet, Problems> {
     without_settings(read_files(path, &report), report)
 }
 
-/// The same for files that are parsed already.
+/// `load_policy_set` for files that are parsed already.
 pub(super) fn parsed_policy_set(sources: Vec<SourceFile>) -> Result<PolicySet, Problems> {
     without_settings(Files { sources, complete: true, watched: Vec::new() }, Report::default())
 }
@@ -77,6 +78,8 @@ fn without_settings(files: Files, report: Report) -> Result<PolicySet, Problems>
     let Files { mut sources, complete, watched } = files;
     let editions = edition::resolve(&mut sources, &Dict::new(), &report);
     let documents = read_documents(&sources, &report);
+    // The settings sections are not read, so there are no secrets (`None`), and records are not assumed to be
+    // unencrypted (`false`).
     policy_set(
         validate::policy(documents, None, false, complete, &report),
         editions,
@@ -91,6 +94,7 @@ struct Files {
     sources: Vec<SourceFile>,
     /// Whether every file could be read.
     complete: bool,
+    /// The paths whose change should cause a reload.
     watched: Vec<PathBuf>,
 }
 
@@ -101,6 +105,7 @@ impl Files {
     }
 }
 
+/// Parses a policy file, or those in a directory. Also warns of files that look like policies but are not read.
 fn read_files(path: &Path, report: &Report) -> Files {
     let mut files = Files { sources: Vec::new(), complete: true, watched: vec![path.to_owned()] };
     for (path, text) in read_consistently(path) {
@@ -165,6 +170,7 @@ fn assemble(files: Files, env: &Environment, report: Report) -> Result<LoadedCon
     Ok(LoadedConfig { settings, policy })
 }
 
+/// Builds the `PolicySet` with its router, or returns the errors in `report`. Both results have the paths to watch.
 fn policy_set(
     checked: Definitions,
     editions: Editions,
@@ -202,6 +208,8 @@ fn policy_set(
     })
 }
 
+/// Keeps the named definitions as their files have them, without defaults. An overlap can then copy them into a
+/// later policy.
 fn written(sources: &[SourceFile]) -> Written {
     let mut tables = BTreeMap::new();
     for SourceFile { place, dict } in sources {
@@ -217,6 +225,7 @@ fn written(sources: &[SourceFile]) -> Written {
     Written(tables)
 }
 
+/// Reads the fields of each file, and reports a settings section that occurs in more than one.
 fn read_documents(sources: &[SourceFile], report: &Report) -> Vec<FileDocument> {
     let mut documents = Vec::new();
     let mut sections = BTreeMap::<&str, &Place>::new();

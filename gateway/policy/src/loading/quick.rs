@@ -77,7 +77,8 @@ fn document(quick: &Quick, limits: &QuickLimits) -> Dict {
 fn upstream(quick: &Quick) -> Value {
     let endpoints = Value::from(vec![quick.upstream.as_str()]);
     // Allow private addresses for a private name, because there is no file for `allow_addresses`.
-    let is_private = parse_endpoint(&quick.upstream).is_ok_and(|one| one.has_private_name());
+    let is_private =
+        parse_endpoint(&quick.upstream).is_ok_and(|endpoint| endpoint.has_private_name());
     let networks = if is_private { &PRIVATE_NETWORKS } else { &[][..] };
     let allowed = Value::from(networks.to_vec());
     table([("endpoints", endpoints), ("allow_addresses", allowed)]).into()

@@ -54,7 +54,7 @@ pub struct Watcher {
     task: JoinHandle<()>,
 }
 
-// Part of the released API. The locks of `parking_lot` do not imply them.
+// The released API has these two traits. They are not derived automatically, because of the locks of `parking_lot`.
 impl UnwindSafe for Watcher {}
 impl RefUnwindSafe for Watcher {}
 
@@ -150,6 +150,7 @@ impl Shared {
         let shared = Arc::downgrade(self);
         let interest = watch_set.clone();
         let mut watcher = notify::recommended_watcher(move |event: notify::Result<_>| {
+            // An error counts as a change, because an event may have been lost.
             if event.as_ref().map_or(true, |event| interest.is_relevant(event))
                 && let Some(shared) = shared.upgrade()
             {
@@ -189,6 +190,7 @@ struct WatchSet {
     files: BTreeSet<PathBuf>,
 }
 
+/// Which events in one watched directory are relevant.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Interest {
     /// The entries that are components of a watched path.
@@ -220,26 +222,26 @@ impl WatchSet {
     fn walk(&mut self, path: &Path) -> Option<PathBuf> {
         const SYMLINKS_MAX: usize = 40;
         let mut symlinks = 0;
-        let mut here = PathBuf::from("/");
-        let mut todo: Vec<OsString> = reversed_components(path);
-        while let Some(step) = todo.pop() {
-            if step == ".." {
-                here.pop();
+        let mut directory = PathBuf::from("/");
+        let mut remaining: Vec<OsString> = reversed_components(path);
+        while let Some(component) = remaining.pop() {
+            if component == ".." {
+                directory.pop();
                 continue;
             }
-            let next = here.join(&step);
+            let next = directory.join(&component);
             let target = std::fs::read_link(&next).ok().filter(|_| symlinks < SYMLINKS_MAX);
-            let interest = self.directories.entry(here.clone()).or_default();
-            interest.names.insert(step);
+            let interest = self.directories.entry(directory.clone()).or_default();
+            interest.names.insert(component);
             match target {
                 Some(target) => {
                     symlinks += 1;
                     if target.is_absolute() {
-                        here = PathBuf::from("/");
+                        directory = PathBuf::from("/");
                     }
-                    todo.extend(reversed_components(&target));
+                    remaining.extend(reversed_components(&target));
                 }
-                None if next.is_dir() => here = next,
+                None if next.is_dir() => directory = next,
                 // A file or a missing entry: its directory reports the changes.
                 None => {
                     interest.end = true;
@@ -248,10 +250,10 @@ impl WatchSet {
                 }
             }
         }
-        let interest = self.directories.entry(here.clone()).or_default();
+        let interest = self.directories.entry(directory.clone()).or_default();
         interest.policies = true;
         interest.end = true;
-        Some(here)
+        Some(directory)
     }
 
     /// Calls `watch` for each directory and file. Skips unreadable ancestors and deleted directories.

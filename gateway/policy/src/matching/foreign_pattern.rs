@@ -1,15 +1,18 @@
-//! Recognises path patterns in the syntax of other routers, and translates them.
+//! Recognises path patterns in the syntax of other routers, and translates them: `/payments/:id` becomes
+//! `/payments/{id}`.
 //!
-//! `/payments/:id` is a valid literal path here, so such a route would match nothing, in silence.
+//! `/payments/:id` is a valid literal path for the gateway, so such a route would silently miss the requests that
+//! it was meant for. The translation lets a message suggest the right pattern.
 
 /// The pattern in the gateway's syntax; `None` if `text` has no foreign syntax. The result may be invalid.
 pub(crate) fn translate(text: &str) -> Option<String> {
-    // The modifiers of an nginx `location`, the anchors of a regular expression, and Rails' format.
+    // Remove the modifiers of an nginx `location`, the anchors of a regular expression, and Rails' `(.:format)`.
     let path = text.trim_start_matches(['~', '*', '^', '=', ' ']);
     let path = match path.strip_suffix('$') {
         Some(rest) if !rest.ends_with('/') || text.contains('^') => rest,
         Some(_) | None => path,
     };
+    // `[^/]` is replaced, because its slash would split the segment.
     let path = path.strip_suffix("(.:format)").unwrap_or(path).replace("[^/]", r"\w");
     let path = if text == "*" { text } else { path.strip_prefix('/').unwrap_or(&path) };
     let mut translated = String::new();
@@ -32,6 +35,8 @@ pub(crate) fn translate(text: &str) -> Option<String> {
     (translated != text).then_some(translated)
 }
 
+/// Whether a segment is a parameter or wildcard in some router, such as `<id>`, `{id}`, `*`, `\d+`, `[id]` or
+/// `:id`.
 fn is_placeholder(segment: &str) -> bool {
     segment.contains(['<', '{', '*', '\\'])
         || segment.starts_with('[')
@@ -40,6 +45,7 @@ fn is_placeholder(segment: &str) -> bool {
         || after_colon(segment).is_some()
 }
 
+/// Whether a placeholder matches several segments, such as `*`, `[...slug]` or `<path:name>`.
 fn takes_slashes(segment: &str) -> bool {
     !segment.contains('\\')
         && ["*", "...", ".+", "<path:", ":path}"].iter().any(|sign| segment.contains(sign))
@@ -51,6 +57,7 @@ fn after_colon(segment: &str) -> Option<&str> {
     word(after).filter(|_| before.is_empty() || before.ends_with(['.', '-', '(']))
 }
 
+/// The name of a placeholder's parameter, such as `id` in `<int:id>`.
 fn name_in(segment: &str) -> Option<&str> {
     match (segment.split_once('<'), segment.split_once('{')) {
         (Some((_, inner)), _) => word(inner.split('>').next()?.rsplit(':').next()?),

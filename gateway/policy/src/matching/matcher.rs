@@ -98,6 +98,7 @@ impl Leaf {
 impl Matcher {
     /// Finds the routes that clash with an earlier route.
     pub(crate) fn clashes<'r>(routes: impl Iterator<Item = &'r RouteMatch>) -> Vec<Clash> {
+        // Host, path without parameter names, and method. Two routes clash if they have a slot in common.
         type Slot<'r> = (Option<&'r str>, Vec<Option<&'r str>>, Option<&'r str>);
         let mut taken: HashMap<Slot<'r>, usize> = HashMap::new();
         let mut clashes = Vec::new();
@@ -142,12 +143,13 @@ impl Matcher {
     /// Returns the index of the most specific route.
     pub fn find(&self, host: &str, method: &str, path: &str) -> Option<usize> {
         let path = path.strip_prefix('/')?;
-        let own = match self.by_host.is_empty() {
+        let host_tree = match self.by_host.is_empty() {
             true => None,
             false => self.by_host.get(normalise_host(host).as_ref()),
         };
         let find = |filter| {
-            own.and_then(|node| node.find(filter, Some(path)))
+            host_tree
+                .and_then(|node| node.find(filter, Some(path)))
                 .or_else(|| self.any_host.find(filter, Some(path)))
         };
         find(MethodFilter::Method(method)).or_else(|| match FALLBACK_METHODS.contains(&method) {
@@ -158,6 +160,7 @@ impl Matcher {
 }
 
 impl TreeNode {
+    /// The leaf for a pattern with these segments. Missing nodes are created.
     fn leaf(&mut self, segments: &[Segment]) -> &mut Leaf {
         match segments.split_first() {
             None => &mut self.here,

@@ -17,10 +17,11 @@ use oncegate_config::scalar::choices;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum AmbiguousPaths {
-    /// Accept it if no reading of it gets past a guard, and its key is not derived.
+    /// Accept the path if no server could mistake it for the path of another guarded route, and if the key comes
+    /// from the client.
     Check,
-    /// The same, but each spelling may have its own derived key, and `%2F` is no slash unless the
-    /// route ends in `{*rest}`.
+    /// As `Check`, but also accept a derived key, which may differ for each spelling of the path. `%2F` is not read
+    /// as a slash, unless the route ends in `{*rest}`.
     Allow,
     /// Refuse it.
     Refuse,

@@ -1,4 +1,6 @@
-//! Path patterns, such as `/accounts/{account}/payments`.
+//! Parses and compares the path patterns of routes, such as `/accounts/{account}/payments`.
+//!
+//! `{name}` matches one segment, and a final `{*name}` matches the rest of the path.
 
 use std::fmt;
 
@@ -146,12 +148,14 @@ impl PathPattern {
             literal => literal.to_owned(),
         });
         let both = Self::parse(&segments.collect::<Vec<_>>().join("/")).ok()?;
-        // One of the two has better names for the parameters.
+        // If one of the two patterns is itself the intersection, use it, because it has better names for the
+        // parameters.
         let named = [other, self].into_iter().find(|pattern| pattern.shape() == both.shape());
         Some(named.cloned().unwrap_or(both))
     }
 
-    /// The pattern of the further paths that match if a trailing slash is added or removed.
+    /// The pattern with a trailing slash added or removed: `/a` becomes `/a/`, and both `/a/` and `/a/{*rest}`
+    /// become `/a`.
     pub(crate) fn with_toggled_slash(&self) -> Option<Self> {
         let (parent, last) = self.text.rsplit_once('/')?;
         match last.is_empty() || last.starts_with("{*") {
@@ -191,10 +195,10 @@ impl PathPattern {
     pub fn common(&self, other: &Self) -> Option<String> {
         const FREE: &str = "{}";
         let mut path = String::new();
-        let mut own = self.segments.as_slice();
-        let mut others = other.segments.as_slice();
-        while let (Some((a, own_tail)), Some((b, others_tail))) =
-            (own.split_first(), others.split_first())
+        let mut left = self.segments.as_slice();
+        let mut right = other.segments.as_slice();
+        while let (Some((a, left_tail)), Some((b, right_tail))) =
+            (left.split_first(), right.split_first())
         {
             let text = match (a, b) {
                 (Segment::Literal(a), Segment::Literal(b)) if a != b => return None,
@@ -210,17 +214,17 @@ impl PathPattern {
             path.push('/');
             path.push_str(text);
             // `{*rest}` does not advance: it consumes the remaining segments of the other pattern.
-            let rest = |segment: &Segment| matches!(segment, Segment::Rest(_));
-            match (rest(a), rest(b)) {
+            let is_rest = |segment: &Segment| matches!(segment, Segment::Rest(_));
+            match (is_rest(a), is_rest(b)) {
                 (true, true) => return Some(path),
-                (true, false) if others_tail.is_empty() => return Some(path),
-                (false, true) if own_tail.is_empty() => return Some(path),
+                (true, false) if right_tail.is_empty() => return Some(path),
+                (false, true) if left_tail.is_empty() => return Some(path),
                 _ => {}
             }
-            own = if rest(a) { own } else { own_tail };
-            others = if rest(b) { others } else { others_tail };
+            left = if is_rest(a) { left } else { left_tail };
+            right = if is_rest(b) { right } else { right_tail };
         }
-        (own.is_empty() && others.is_empty()).then_some(path)
+        (left.is_empty() && right.is_empty()).then_some(path)
     }
 }
 
@@ -245,9 +249,9 @@ fn parse_segment(text: &str) -> Result<Segment, String> {
     }
     let inner = text.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')).unwrap_or_default();
     let name = inner.strip_prefix('*').unwrap_or(inner);
-    let first = |byte: &u8| byte.is_ascii_alphabetic() || *byte == b'_';
-    let word = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
-    if !name.as_bytes().first().is_some_and(first) || !name.bytes().all(word) {
+    let is_name_start = |byte: &u8| byte.is_ascii_alphabetic() || *byte == b'_';
+    let is_name_byte = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
+    if !name.as_bytes().first().is_some_and(is_name_start) || !name.bytes().all(is_name_byte) {
         return Err(format!(
             "must have whole segments as `{{name}}` or, last, `{{*name}}`, with names of letters, digits and `_`, not {text:?}"
         ));
@@ -279,10 +283,10 @@ impl Read for PathPattern {
     fn read(node: &Node<'_>) -> Option<Self> {
         parsed(node, "a path such as \"/v1/payments\"", |text| {
             PathPattern::parse(text).map_err(|rule| match proposal(text) {
-                Some(ours) if text.contains('<') => {
-                    format!("must have its parameters in braces. Did you mean `{ours}`?")
+                Some(suggestion) if text.contains('<') => {
+                    format!("must have its parameters in braces. Did you mean `{suggestion}`?")
                 }
-                Some(ours) => format!("{rule}. Did you mean `{ours}`?"),
+                Some(suggestion) => format!("{rule}. Did you mean `{suggestion}`?"),
                 None => rule,
             })
         })

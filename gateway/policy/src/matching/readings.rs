@@ -1,8 +1,9 @@
-//! The paths that servers may read in the bytes of one request path.
+//! Lists the ways in which servers may interpret one request path. Each is a *reading*: `/a%2Fb` and `/a//b` may
+//! both be read as `/a/b`. The router uses them to keep a request from bypassing a guarded route by its spelling.
 //!
-//! Nobody knows what the upstream and the proxies before it do, or in which order. So the readings are
-//! all results of applying the rewritings below in any order, any number of times. Dot segments need no
-//! rewriting: [`check_decoded`] refuses a path that has one in any reading.
+//! Nobody knows what the upstream and the proxies before it do, or in which order. So the readings are all results
+//! of applying the rewritings below in any order, any number of times. Dot segments need no rewriting:
+//! [`check_decoded`] refuses a path that has one in any reading.
 
 use crate::matching::path::{PathError, escape_at, is_unescaped};
 
@@ -18,14 +19,16 @@ const ENCODINGS_MAX: usize = 4;
 /// One thing that a server does to a path before it picks a handler.
 type Rewriting = fn(&str) -> String;
 
-/// What servers do to any path. Express does none of it: it matches the bytes as sent.
+/// The changes of percent-encoding that servers may make to any path. Express makes none of them: it matches the
+/// bytes as sent.
 const RESPELLINGS: [Rewriting; 3] = [
     normalised,
     |path| decoded(path, |byte| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte)),
     |path| path.replace('+', "%20"),
 ];
 
-/// What servers do to an ambiguous path, except for decoding its slashes.
+/// What servers may do to an *ambiguous* path, which is one without a canonical form (see `path`). Decoding `%2F`
+/// is not in this list, because `of_ambiguous` adds it only on request.
 const RESTRUCTURINGS: [Rewriting; 9] = [
     |path| decoded(path, |byte| byte != b'/'),
     |path| path.replace('\\', "/"),
@@ -56,7 +59,8 @@ pub(crate) fn of_ambiguous(sent: &str, decodes_slashes: bool) -> Option<Vec<Stri
     if decodes_slashes {
         rewritings.push(|path| decoded(path, |_| true));
     }
-    // `/pay%2F` and `/pay//` may be `/pay`. One plain final slash counts, as in every path.
+    // A server may read `/pay%2F` and `/pay//` as `/pay`. A single plain final slash is kept, because it is
+    // significant in every path.
     if !sent.ends_with('/') || sent.ends_with("//") {
         rewritings.push(|path| format!("/{}", path[1..].trim_end_matches('/')));
     }
@@ -109,6 +113,8 @@ pub(crate) fn check_decoded(sent: &str) -> Result<(), PathError> {
     }
 }
 
+/// The path itself, and all paths that result from applying the rewritings repeatedly. `None` if they exceed the
+/// limits.
 fn closure(sent: &str, rewritings: &[Rewriting]) -> Option<Vec<String>> {
     let mut readings = vec![sent.to_owned()];
     let mut bytes = sent.len();
@@ -129,7 +135,8 @@ fn closure(sent: &str, rewritings: &[Rewriting]) -> Option<Vec<String>> {
     Some(readings)
 }
 
-/// Decodes the chosen escapes once. Those of other bytes than visible ASCII stay, as in patterns.
+/// Decodes the escapes of the chosen bytes once. Bytes other than visible ASCII stay encoded, as they are in the
+/// patterns of routes.
 fn decoded(path: &str, is_chosen: fn(u8) -> bool) -> String {
     let mut out = String::with_capacity(path.len());
     for (byte, is_escape) in characters(path.as_bytes()) {

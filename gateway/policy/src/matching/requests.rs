@@ -1,4 +1,7 @@
-//! Sets of requests, as patterns of host, method and path. An overlap applies to such a set.
+//! Describes sets of requests by patterns of host, method and path.
+//!
+//! An *overlap* keeps the previous key settings of a route (its *old rule*) valid for a while after a change. It
+//! may apply to only some of the route's requests, and a `RequestFilter` says to which.
 
 use std::fmt;
 
@@ -31,14 +34,14 @@ pub struct RequestFilter {
 }
 
 impl RequestPattern {
-    /// `host` is the request's authority.
+    /// Whether a request matches the pattern. `host` is the request's authority.
     pub fn contains(&self, host: &str, method: &str, path: &str) -> bool {
-        let own = &self.matcher;
-        own.host.as_ref().is_none_or(|own| *own == normalise_host(host))
-            && (own.methods.is_empty() || own.methods.iter().any(|own| own == method))
+        let matcher = &self.matcher;
+        matcher.host.as_ref().is_none_or(|expected| *expected == normalise_host(host))
+            && (matcher.methods.is_empty() || matcher.methods.iter().any(|listed| listed == method))
             && match self.has_variants {
-                true => params_if_matching(&own.path, path).is_some(),
-                false => own.path.matches(&canonical(path).unwrap_or(path.into())),
+                true => params_if_matching(&matcher.path, path).is_some(),
+                false => matcher.path.matches(&canonical(path).unwrap_or(path.into())),
             }
     }
 }
@@ -56,10 +59,10 @@ impl fmt::Display for RequestPattern {
 }
 
 impl RequestFilter {
-    /// `host` is the request's authority.
+    /// Whether a request passes the filter. `host` is the request's authority.
     pub fn contains(&self, host: &str, method: &str, path: &str) -> bool {
         let matches = |pattern: &RequestPattern| pattern.contains(host, method, path);
-        self.path.as_ref().is_none_or(|own| params_if_matching(own, path).is_some())
+        self.path.as_ref().is_none_or(|required| params_if_matching(required, path).is_some())
             && self.matching.as_ref().is_none_or(matches)
             && !self.except.iter().any(matches)
     }

@@ -18,11 +18,11 @@ pub struct RouteIndex {
 impl RouteIndex {
     /// Adds a route.
     pub fn insert(&mut self, matcher: &RouteMatch, route: usize) {
-        let own = match &matcher.host {
+        let of_host = match &matcher.host {
             Some(host) => self.by_host.entry(host.clone()).or_default(),
             None => &mut self.any_host,
         };
-        own.insert(matcher.path.segments(), route);
+        of_host.insert(matcher.path.segments(), route);
         self.all.insert(matcher.path.segments(), route);
     }
 
@@ -34,8 +34,8 @@ impl RouteIndex {
         match &matcher.host {
             Some(host) => {
                 self.any_host.candidates(pattern, &mut found);
-                if let Some(own) = self.by_host.get(host) {
-                    own.candidates(pattern, &mut found);
+                if let Some(of_host) = self.by_host.get(host) {
+                    of_host.candidates(pattern, &mut found);
                 }
             }
             None => self.all.candidates(pattern, &mut found),
@@ -81,7 +81,9 @@ fn ends_with_rest(pattern: &[Segment]) -> bool {
 struct PathTree {
     literals: HashMap<String, PathTree>,
     param: Option<Box<PathTree>>,
+    /// The routes whose pattern ends here with `{*rest}`.
     rest: Vec<usize>,
+    /// The routes whose pattern ends here.
     here: Vec<usize>,
 }
 
@@ -118,6 +120,7 @@ impl PathTree {
         below.for_each(|below| below.candidates(tail, found));
     }
 
+    /// Adds every route at or below this node to `found`.
     fn all(&self, found: &mut Vec<usize>) {
         found.extend(self.here.iter().chain(&self.rest));
         let below = self.literals.values().chain(self.param.as_deref());

@@ -1,8 +1,15 @@
-//! Stands for all requests of a route with a few samples, so that two policies can be compared request by request.
+//! Represents all requests of a route by a few sample requests, so that two policies can be compared request by
+//! request.
 //!
-//! Other patterns, such as the routes of an earlier policy, divide the route's requests into regions. Each region
-//! gets its most general requests as samples: a parameter has a value that no pattern names, and so do host and method.
-//! Such a request matches another pattern only if the others of its region do too.
+//! For example, the new route `POST /{*rest}` replaces the old route `POST /a`. Its samples include `POST /a`,
+//! which had the old route, and `POST /{}`, which stands for other paths. `Samples::describe` turns a chosen set of
+//! samples back into filters, which an `overlap` can use to apply the old key settings to just those requests.
+//!
+//! Other patterns, such as the routes of an earlier policy, divide the route's requests into *regions*. Each region
+//! gets its most general requests as samples: a parameter has a value that no pattern names, and so do host and
+//! method. Such a request matches another pattern only if the other requests of its region do too.
+//!
+//! A *variant* is a path in another letter case, or with a trailing slash added or removed (see `variants`).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashSet};
@@ -12,11 +19,12 @@ use super::pattern::{PathPattern, SEGMENTS_MAX, Segment};
 use super::requests::{RequestFilter, RequestPattern};
 use crate::values::method::SAFE_METHODS;
 
-/// Beyond this number of regions, each pattern still gets its own, but their intersections do not.
+/// Beyond this number of regions, each pattern still gets its own region, but the intersections of patterns get
+/// none.
 const REGIONS_MAX: usize = 512;
-/// No literal segment has braces.
+/// The value of a parameter in a sample. No pattern names it, because no literal segment has braces.
 const ANY_SEGMENT: &str = "{}";
-/// No policy can list this method.
+/// The method of a sample for a region without a list of methods. No policy can list it.
 const ANY_METHOD: &str = "";
 
 /// One request that stands for many.
@@ -30,6 +38,7 @@ pub struct Sample {
     pub path: String,
     /// Whether no pattern spells its path in this way, and it is a sample only because of `variants`.
     pub is_variant: bool,
+    /// The index of its region in `Samples::regions`.
     region: usize,
 }
 
@@ -38,10 +47,13 @@ pub struct Sample {
 pub struct Samples {
     list: Vec<Sample>,
     regions: Vec<Region>,
+    /// Host, methods and path shape of each region that has been tried, to skip duplicates.
     known_regions: HashSet<String>,
+    /// Host, method and path of each sample in `list`.
     known_samples: HashSet<(String, String, String)>,
 }
 
+/// A set of requests: the route itself, or its intersection with other patterns.
 #[derive(Clone, Debug)]
 struct Region {
     matcher: RouteMatch,
@@ -60,43 +72,48 @@ impl Sample {
 }
 
 impl Samples {
-    /// `is_taken` says whether the route gets a request. A more specific route may get it instead.
+    /// Makes the samples of `route`, which the patterns in `others` divide into regions. `is_taken` says whether
+    /// the route gets a request, because a more specific route may get it instead.
     pub fn of(
         route: &RequestPattern,
         others: &[RequestPattern],
         is_taken: impl Fn(&Sample) -> bool,
     ) -> Self {
-        let own = spellings(route);
+        let route_spellings = spellings(route);
         let mut seen = HashSet::new();
-        let mut regions = own.clone();
+        let mut regions = route_spellings.clone();
         for other in others.iter().filter(|other| seen.insert(other.to_string())) {
             for spelling in spellings(other) {
-                regions.extend(own.iter().filter_map(|own| own.intersection(&spelling)));
+                regions.extend(
+                    route_spellings.iter().filter_map(|region| region.intersection(&spelling)),
+                );
             }
-            // The two may differ in letter case, and then only the router knows that they meet.
+            // The two patterns may differ in letter case. Then they have no intersection, although the route gets
+            // the other's requests. So add the other pattern as it is, and let `is_taken` decide.
             if route.has_variants {
                 regions.push(Region { matcher: other.matcher.clone(), is_variant: false });
             }
         }
         regions.sort_by_key(|region| region.is_variant);
-        let mut all = Self::default();
-        regions.iter().for_each(|region| all.add(region.clone(), &is_taken));
+        let mut samples = Self::default();
+        regions.iter().for_each(|region| samples.add(region.clone(), &is_taken));
         // An overlap with only a `path` also applies to the route's other hosts and methods.
         for Region { matcher: RouteMatch { path, .. }, is_variant } in regions {
             let matcher = RouteMatch { path, ..route.matcher.clone() };
-            all.add(Region { matcher, is_variant }, &is_taken);
+            samples.add(Region { matcher, is_variant }, &is_taken);
         }
-        let first_regions = all.regions.len();
+        // Add the intersections of the regions so far, and of those with further ones, until no new region appears.
+        let first_regions = samples.regions.len();
         let mut next = 0;
-        while next < all.regions.len() && all.regions.len() < REGIONS_MAX {
+        while next < samples.regions.len() && samples.regions.len() < REGIONS_MAX {
             for other in 0..first_regions.min(next) {
-                if let Some(both) = all.regions[next].intersection(&all.regions[other]) {
-                    all.add(both, &is_taken);
+                if let Some(both) = samples.regions[next].intersection(&samples.regions[other]) {
+                    samples.add(both, &is_taken);
                 }
             }
             next += 1;
         }
-        all
+        samples
     }
 
     /// A sample is identified by its position in this list.
@@ -109,12 +126,14 @@ impl Samples {
         &self.regions[sample.region].matcher
     }
 
-    /// Filters that together let the `wanted` samples pass, and no others except variants. Usually that is one filter.
+    /// Builds filters that together let the `wanted` samples pass, and no others except variants. Usually that is
+    /// one filter. `wanted` has positions in `list`.
     ///
-    /// The samples do not have every spelling of a path, so they cannot show that no variant is wanted. `foreign` has
-    /// the patterns of which the caller knows that. Only their variants are excluded.
+    /// The samples do not have every spelling of a path, so they cannot show that none of a pattern's variants is
+    /// wanted. `foreign` has the patterns for which the caller knows this. Only their variants are excluded.
     ///
-    /// `path` is a pattern that all wanted requests match. It is used if that is enough, or if `needs_path` is set.
+    /// `path` is a pattern that all wanted requests match. It is used if it alone separates them from the others,
+    /// or if `needs_path` is set.
     pub fn describe(
         &self,
         wanted: &BTreeSet<usize>,
@@ -125,10 +144,10 @@ impl Samples {
         let by_path = RequestFilter { path: path.cloned(), ..RequestFilter::default() };
         let base = if needs_path { by_path.clone() } else { RequestFilter::default() };
         let others = self.list.iter().enumerate().filter(|(at, _)| !wanted.contains(at));
-        let mut left: Vec<&Sample> = wanted.iter().map(|at| &self.list[*at]).collect();
+        let mut uncovered: Vec<&Sample> = wanted.iter().map(|at| &self.list[*at]).collect();
         let foreign: Vec<&RequestPattern> = foreign
             .iter()
-            .filter(|pattern| !left.iter().any(|sample| sample.matches(pattern)))
+            .filter(|pattern| !uncovered.iter().any(|sample| sample.matches(pattern)))
             .collect();
         let unwanted: Vec<&Sample> = (others.map(|(_, sample)| sample))
             .filter(|sample| {
@@ -136,14 +155,15 @@ impl Samples {
             })
             .collect();
         let is_enough = |filter: &&RequestFilter| {
-            left.iter().all(|sample| sample.is_in(filter))
+            uncovered.iter().all(|sample| sample.is_in(filter))
                 && !unwanted.iter().any(|sample| sample.is_in(filter))
         };
         if let Some(simple) = [&base, &by_path].into_iter().find(is_enough) {
             return vec![simple.clone()];
         }
 
-        // The sample of a variant stands for all other spellings too.
+        // The candidates for `matching` and `except` are the regions, without and with `variants`. A variant's
+        // region is used only with `variants`, because its sample stands for all other spellings too.
         let with_variants = |has_variants: bool| {
             let regions =
                 self.regions.iter().filter(move |region| has_variants || !region.is_variant);
@@ -157,12 +177,16 @@ impl Samples {
             let count = |samples: &[&Sample]| {
                 samples.iter().filter(|sample| sample.matches(pattern)).count()
             };
-            (count(&left), pattern.has_variants, Reverse(count(&unwanted)))
+            (count(&uncovered), pattern.has_variants, Reverse(count(&unwanted)))
         });
         let exceptions = [foreign, exceptions].concat();
+        // Greedily cover the wanted samples: take one, choose the best filter that lets it pass, and repeat with
+        // those that are still uncovered.
         let mut filters = Vec::new();
-        while let Some(first) = left.pop() {
-            let around = |matching: Option<&RequestPattern>| {
+        while let Some(first) = uncovered.pop() {
+            // A filter with this `matching` and the exceptions that it needs, and its score. Lower is better: first
+            // the unwanted samples that still pass, then the wanted ones that do not, then the exceptions.
+            let filter_for = |matching: Option<&RequestPattern>| {
                 let mut filter = RequestFilter { matching: matching.cloned(), ..base.clone() };
                 let mut too_many = 0;
                 for sample in &unwanted {
@@ -177,23 +201,23 @@ impl Samples {
                         None => too_many += 1,
                     }
                 }
-                let too_few = left.iter().filter(|sample| !sample.is_in(&filter)).count();
+                let too_few = uncovered.iter().filter(|sample| !sample.is_in(&filter)).count();
                 ((too_many, too_few, filter.except.len()), filter)
             };
             let containing = patterns.iter().filter(|pattern| first.matches(pattern)).map(Some);
             let best = [None]
                 .into_iter()
                 .chain(containing)
-                .map(around)
+                .map(filter_for)
                 .min_by_key(|candidate| candidate.0);
             let (_, filter) = best.expect("the list begins with one candidate");
-            left.retain(|sample| !sample.is_in(&filter));
+            uncovered.retain(|sample| !sample.is_in(&filter));
             filters.push(filter);
         }
         filters
     }
 
-    /// A region of which the route takes no request is left out.
+    /// Adds a region and its samples. A region of which the route takes no request is left out.
     fn add(&mut self, region: Region, is_taken: &impl Fn(&Sample) -> bool) {
         let RouteMatch { host, methods, path } = &region.matcher;
         if !self.known_regions.insert(format!("{host:?} {methods:?} {:?}", path.shape())) {
@@ -201,6 +225,7 @@ impl Samples {
         }
         let mut paths = vec![path.filled_in(ANY_SEGMENT, ANY_SEGMENT)];
         if matches!(path.segments().last(), Some(Segment::Rest(_))) {
+            // `{*rest}` also gets an empty rest, one of two segments, and one that is longer than any pattern.
             let rests = [0, 2, SEGMENTS_MAX + 1].map(|length| vec![ANY_SEGMENT; length].join("/"));
             paths.extend(rests.iter().map(|rest| path.filled_in(ANY_SEGMENT, rest)));
         }
@@ -226,37 +251,44 @@ impl Samples {
 
 impl Region {
     fn intersection(&self, other: &Self) -> Option<Self> {
-        let own = &self.matcher;
-        let others = &other.matcher;
-        if own.host.as_ref().zip(others.host.as_ref()).is_some_and(|(own, other)| own != other) {
+        let left = &self.matcher;
+        let right = &other.matcher;
+        if left
+            .host
+            .as_ref()
+            .zip(right.host.as_ref())
+            .is_some_and(|(host, other_host)| host != other_host)
+        {
             return None;
         }
-        let mut methods = if own.methods.is_empty() { others } else { own }.methods.clone();
-        if !others.methods.is_empty() {
-            methods.retain(|method| others.methods.contains(method));
+        let mut methods = if left.methods.is_empty() { right } else { left }.methods.clone();
+        if !right.methods.is_empty() {
+            methods.retain(|method| right.methods.contains(method));
+            // No common method means no intersection. An empty list would mean any method.
             methods.first()?;
         }
-        let host = own.host.clone().or(others.host.clone());
-        let path = &own.path;
-        let matcher = RouteMatch { host, methods, path: path.intersection(&others.path)? };
+        let host = left.host.clone().or(right.host.clone());
+        let path = &left.path;
+        let matcher = RouteMatch { host, methods, path: path.intersection(&right.path)? };
         Some(Self { matcher, is_variant: self.is_variant || other.is_variant })
     }
 }
 
 /// The pattern as it is written. With `variants`, also one of each other kind of spelling.
 fn spellings(pattern: &RequestPattern) -> Vec<Region> {
-    let own = &pattern.matcher;
-    let mut all = vec![Region { matcher: own.clone(), is_variant: false }];
+    let written = &pattern.matcher;
+    let mut regions = vec![Region { matcher: written.clone(), is_variant: false }];
     if pattern.has_variants {
-        let other_case = PathPattern::parse(&in_other_case(own.path.as_str())).ok();
-        let others = own.path.with_toggled_slash().into_iter().chain(other_case);
-        let others = others.map(|path| RouteMatch { path, ..own.clone() });
-        all.extend(others.map(|matcher| Region { matcher, is_variant: true }));
+        let other_case = PathPattern::parse(&in_other_case(written.path.as_str())).ok();
+        let others = written.path.with_toggled_slash().into_iter().chain(other_case);
+        let others = others.map(|path| RouteMatch { path, ..written.clone() });
+        regions.extend(others.map(|matcher| Region { matcher, is_variant: true }));
     }
-    all
+    regions
 }
 
-/// The path in upper case. One that is written so, as an overlap's may be, gets one letter in lower case.
+/// The path in upper case. If it is in upper case already, as an overlap's path may be, its first letter is put in
+/// lower case instead.
 fn in_other_case(path: &str) -> String {
     let mut other = path.to_ascii_uppercase();
     if other == path

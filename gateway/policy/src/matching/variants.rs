@@ -1,7 +1,7 @@
-//! `match.variants`: a guarded route also takes its path in another letter case, and with or without
-//! a final slash. Express, ASP.NET and others treat these as one path.
+//! Implements the setting `match.variants`: a guarded route also takes its path in another letter case, and with or
+//! without a final slash. Express, ASP.NET and others treat these *variants* as one path.
 //!
-//! Such a route takes only requests that would have no route, or a less specific one.
+//! A variant goes to such a route only if it would otherwise have no route, or a less specific one.
 
 use crate::matching::matcher::{Matcher, RouteMatch};
 use crate::matching::pattern::{PathPattern, Segment};
@@ -29,7 +29,8 @@ impl Variants {
         Self { matcher: Matcher::new(folded.iter()), routes }
     }
 
-    /// The index of the route that takes this request instead of `exact`, which matches it as it is.
+    /// The index of the route that takes this request as a variant of its path. `exact` is the route that matches
+    /// the path as it was sent, if there is one. `None` leaves the request to that route.
     pub(crate) fn find(
         &self,
         host: &str,
@@ -45,10 +46,11 @@ impl Variants {
         let found = [toggled, folded]
             .into_iter()
             .filter_map(|path| self.routes.get(self.matcher.find(host, method, &path)?));
-        // A route that is at least as specific is an exception that the operator has made.
-        let least = exact.map_or(0, |matcher| fixed_segments(&matcher.path) + 1);
+        // If `exact` is at least as specific, the operator has made it an exception on purpose, and it keeps the
+        // request.
+        let fixed_min = exact.map_or(0, |matcher| fixed_segments(&matcher.path) + 1);
         found
-            .filter(|(_, fixed)| *fixed >= least)
+            .filter(|(_, fixed)| *fixed >= fixed_min)
             .max_by_key(|(_, fixed)| *fixed)
             .map(|(index, _)| *index)
     }

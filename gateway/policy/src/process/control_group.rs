@@ -1,4 +1,4 @@
-//! Reads the processor and memory limits of this process's control group, version 1 or 2.
+//! Reads the CPU and memory limits of this process's Linux control group (cgroup), version 1 or 2.
 //!
 //! Containers and systemd units are limited in this way. The limit of every enclosing group applies
 //! too, so the lowest one counts. A file that is missing or cannot be parsed means "no limit".
@@ -14,14 +14,14 @@ const MEMORY_BYTES_MAX: u64 = 1 << 60;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ControlGroup {
-    /// Processor time, in thousandths of a processor.
+    /// CPU time, in thousandths of a core.
     pub millicores: Option<u64>,
     /// Memory, in bytes.
     pub memory_bytes: Option<u64>,
 }
 
 impl ControlGroup {
-    /// The limits of this process. They are read once, so that a reload sees those of the start.
+    /// The limits of this process. They are read once, so that a reload sees the same limits as startup did.
     pub fn of_process() -> Self {
         static LIMITS: LazyLock<ControlGroup> =
             LazyLock::new(|| ControlGroup::read(Path::new("/")));
@@ -72,24 +72,26 @@ fn unescape(path: &str) -> String {
     path.replace("\\040", " ").replace("\\011", "\t").replace("\\134", "\\")
 }
 
-/// No limit is `max` in version 2, and -1 in version 1.
+/// The CPU quota of one group. Version 2 has quota and period in `cpu.max`, and version 1 has a file for each. "No
+/// limit" is `max` in version 2 and -1 in version 1, and neither parses as a `u64`.
 fn millicores(group: &Path) -> Option<u64> {
     let files = ["cpu.max", "cpu.cfs_quota_us", "cpu.cfs_period_us"];
-    let both = files.map(|file| text(group, file)).join(" ");
-    let mut numbers = both.split_whitespace().map(|word| word.parse::<u64>().ok());
+    let quota_and_period = files.map(|file| text(group, file)).join(" ");
+    let mut numbers = quota_and_period.split_whitespace().map(|word| word.parse::<u64>().ok());
     let quota = numbers.next()??;
     let period = numbers.next()??;
     quota.checked_mul(1000)?.checked_div(period)
 }
 
-/// Above `memory.high` the kernel stalls the process. `hierarchical_memory_limit` includes the
-/// groups that a container cannot see.
+/// The lowest memory limit of one group. `memory.high` counts, because above it the kernel stalls the process.
+/// `hierarchical_memory_limit` includes the enclosing groups that a container cannot see.
 fn memory_bytes(group: &Path) -> Option<u64> {
-    let own = ["memory.max", "memory.high", "memory.limit_in_bytes"].map(|file| text(group, file));
+    let of_group =
+        ["memory.max", "memory.high", "memory.limit_in_bytes"].map(|file| text(group, file));
     let statistics = text(group, "memory.stat");
     let inherited =
         statistics.lines().filter_map(|line| line.strip_prefix("hierarchical_memory_limit "));
-    let limits = own.iter().map(String::as_str).chain(inherited);
+    let limits = of_group.iter().map(String::as_str).chain(inherited);
     limits
         .filter_map(|limit| limit.trim().parse().ok())
         .filter(|bytes| *bytes < MEMORY_BYTES_MAX)

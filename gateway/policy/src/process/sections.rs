@@ -1,6 +1,8 @@
-//! The sections of the settings, except `[store]` and `[recording]`.
+//! The validated settings sections of a policy, such as `[listener]` and `[admin]`. `[store]` and `[recording]`
+//! have files of their own. The fields and their defaults are declared in `document/settings.rs`.
 //!
-//! All but `[recording]` and `[plugin_downloads]` need a restart. See [`Settings::needs_restart`].
+//! A change of any section but `[recording]` and `[plugin_downloads]` needs a restart. See
+//! [`Settings::needs_restart`].
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -25,7 +27,7 @@ pub struct Listener {
     pub reuse_port: bool,
     /// With `reuse_port`: whether this process gets all new connections instead of a share.
     pub take_over: bool,
-    /// The number of threads that serve clients. With `None`, one for each usable processor.
+    /// The number of threads that serve clients. With `None`, one for each usable CPU.
     pub threads: Option<usize>,
     /// Whether HTTP/2 is accepted without TLS.
     pub h2c: bool,
@@ -112,7 +114,7 @@ pub struct Overload {
     pub max_waiting: usize,
     /// How long a request may wait for a slot.
     pub max_wait: Duration,
-    /// The budget for all bodies and answers, in bytes. With it, an answer is read only when it fits
+    /// The budget for all request bodies and responses, in bytes. With it, a response is read only when it fits
     /// `answer_memory`.
     pub memory: Option<usize>,
     /// The memory for buffered request bodies, in bytes.

@@ -1,4 +1,5 @@
-//! The section `[store]`, and how to log in to PostgreSQL with it.
+//! The validated section `[store]`, which says where records are kept. Also combines its fields with a PostgreSQL
+//! connection string into the settings for a connection.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -19,7 +20,7 @@ pub struct StoreSettings {
     pub namespace: String,
     /// The timeout of one command.
     pub timeout: Duration,
-    /// Whether large answers are stored compressed.
+    /// Whether large responses are stored compressed.
     pub compress: bool,
     /// The user of Redis or PostgreSQL.
     pub username: Option<String>,
@@ -56,7 +57,8 @@ pub fn postgres_database(address: &PostgresAddress, store: &StoreSettings) -> Da
     combine(address, store).0
 }
 
-/// Also returns the rules that `store.url` breaks in this combination.
+/// As `postgres_database`, but also returns an error message for each conflict between `store.url` and the other
+/// fields.
 pub(crate) fn combine(
     address: &PostgresAddress,
     store: &StoreSettings,

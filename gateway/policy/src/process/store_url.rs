@@ -1,4 +1,4 @@
-//! Parses `store.url`.
+//! Parses `store.url`, which selects the store of records: an embedded one in a directory, Redis or PostgreSQL.
 
 use std::path::{Path, PathBuf};
 
@@ -36,8 +36,8 @@ impl PartialEq for PostgresAddress {
 impl Eq for PostgresAddress {}
 
 impl PostgresAddress {
-    /// The database, and the rules that the connection string breaks with these fields. `username` replaces its
-    /// user.
+    /// Combines the connection string with other settings. Returns the database, and an error message for each
+    /// conflict between the two. `username` replaces the user of the connection string.
     pub(crate) fn database(
         &self,
         username: Option<&str>,
@@ -57,8 +57,9 @@ impl StoreAddress {
         match self {
             Self::Redis(url) => url.clone(),
             Self::Embedded(directory) => {
-                let whole = std::path::absolute(directory).unwrap_or_else(|_| directory.clone());
-                format!("embedded:{}", whole.display())
+                let absolute_path =
+                    std::path::absolute(directory).unwrap_or_else(|_| directory.clone());
+                format!("embedded:{}", absolute_path.display())
             }
             Self::Postgres(PostgresAddress { parsed, .. }) => {
                 let server = |Server { host, port, .. }: &Server| match host.contains(':') {

@@ -1,4 +1,8 @@
-//! The released authenticators. They hold the released upstream, and cannot read a principal from JSON.
+//! The authenticator types of the stable public API (see `released.rs`), and their conversion from (`of`) and to
+//! (`to_own`) the gateway's current types.
+//!
+//! They differ from the current types in three ways: they hold the released `Upstream`, they have no `tenant`, and
+//! they cannot read the caller's name (the *principal*) from a JSON field.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -102,7 +106,8 @@ common_fields! {
 }
 
 impl Authenticator {
-    /// `None` if the principal is a JSON field.
+    /// Converts from the current type; `convert` does that for an upstream. `None` if the principal is a JSON
+    /// field.
     pub(super) fn of(
         auth: &OwnAuthenticator,
         convert: impl Fn(&OwnUpstream) -> Arc<Upstream>,
@@ -110,7 +115,7 @@ impl Authenticator {
         Some(authenticator!(auth => Self { proof: AuthMethod::of(&auth.proof, convert)? }))
     }
 
-    /// `loaded` has the settings that this type lacks.
+    /// Converts to the current type. `loaded` is the authenticator as it was loaded, which supplies `tenant`.
     pub(super) fn to_own(
         &self,
         loaded: Option<&OwnAuthenticator>,

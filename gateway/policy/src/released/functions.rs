@@ -1,4 +1,7 @@
-//! The released functions that read a policy.
+//! The functions of the stable public API that read a policy (see `released.rs`).
+//!
+//! Each calls the gateway's current loader, and converts the result to the released types. It fails if the policy
+//! has a setting that those types cannot express.
 
 use std::path::Path;
 

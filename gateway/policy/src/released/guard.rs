@@ -1,4 +1,5 @@
-//! The released guard, which has the settings of release 0.3.0.
+//! `Guard` of the stable public API (see `released.rs`): the settings with which a route keeps requests from
+//! running twice, as release 0.3.0 had them. `OwnGuard` is the gateway's current type.
 
 use std::time::Duration;
 
@@ -118,6 +119,7 @@ impl Guard {
         [Some(&self.scope), old].into_iter().flatten().filter_map(ScopeSource::auth)
     }
 
+    /// Converts from the current type. `None` if this type cannot express its fingerprint or its overlap.
     pub(super) fn of(own: &OwnGuard) -> Option<Self> {
         let fingerprint = FingerprintRule::of(&own.fingerprint)?;
         let scope = ScopeSource::of(&own.scope);
@@ -125,7 +127,8 @@ impl Guard {
         Some(guard!(own => Self { scope, fingerprint, overlap }))
     }
 
-    /// `loaded` has the settings for which this type has no field.
+    /// Converts to the current type. `loaded` is the guard as it was loaded, which supplies the settings for which
+    /// this type has no field.
     pub(super) fn to_own(&self, loaded: Option<&OwnGuard>) -> OwnGuard {
         let mut own = guard!(self => OwnGuard {
             scope: (&self.scope).into(),
@@ -136,6 +139,7 @@ impl Guard {
             keep_undelivered: loaded.and_then(|guard| guard.keep_undelivered),
             receipts: loaded.is_some_and(|guard| guard.receipts),
         });
+        // The overlap is converted last, because it inherits settings from the converted guard.
         own.overlap = self.overlap.to_own(&own);
         own
     }

@@ -1,4 +1,9 @@
-//! The released key rules, which cannot express the fingerprint mode `media-type`.
+//! The key rule types of the stable public API (see `released.rs`), and their conversion from (`of`) and to
+//! (`to_own`) the gateway's current types in `own`.
+//!
+//! A *key rule* is the settings that decide under which identity a request is stored, and what a retry must match.
+//! An *overlap* keeps the previous rule valid for a while after a change. These types cannot express the
+//! fingerprint mode `media-type`, several old rules, or the newer fields of an overlap.
 
 use std::time::SystemTime;
 
@@ -121,7 +126,8 @@ impl FingerprintRule {
 }
 
 impl Overlap {
-    /// `only_forms` is that of the route.
+    /// Converts from the current type. `None` if the overlap has several old rules, or a setting that `OldKeys`
+    /// cannot express. `only_forms` is the route's setting, from which the old rule must not differ.
     pub(super) fn of(overlap: &own::Overlap, only_forms: bool) -> Option<Self> {
         Some(match overlap {
             own::Overlap::Unsaid => Self::Unsaid,

@@ -1,4 +1,5 @@
-//! Reads the policy files, merges the environment, and runs the validation.
+//! The module `load` of the stable public API (see `released.rs`). It re-exports the functions and types that load
+//! a policy.
 
 pub use oncegate_config::files::{FILE_BYTES_MAX, FILES_MAX};
 

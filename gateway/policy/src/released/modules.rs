@@ -1,4 +1,5 @@
-//! The released modules that have only names which the product still uses.
+//! The modules of the stable public API (see `released.rs`) that need no types of their own. They only re-export
+//! the gateway's current items and deprecated aliases, at the paths that releases had.
 
 /// Tells public IP addresses from private and special-purpose ones.
 pub mod address {

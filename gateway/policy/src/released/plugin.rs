@@ -1,4 +1,7 @@
-//! The released plugin, which has the address of a download in a path.
+//! The plugin types of the stable public API (see `released.rs`), and their conversion from (`of`) and to
+//! (`to_own`) the gateway's current types.
+//!
+//! The released `Component` has no variant for a download, so it keeps a download's URL in `Component::File`.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,5 @@
-//! The validated routes, with all defaults applied.
+//! The module `policy` of the stable public API (see `released.rs`). It re-exports the types of the validated
+//! routes, which have all defaults applied.
 
 pub use super::guard::Guard;
 pub use super::key_rule::{FingerprintMode, FingerprintRule, KeyRule, OldKeys, Overlap};

@@ -1,4 +1,7 @@
-//! The released routes, which hold the released guard.
+//! `PolicySet` and `Route` of the stable public API (see `released.rs`), and their conversion from (`of`) and to
+//! (`From`) the gateway's current types in `own`.
+//!
+//! They are copies of the current types, because they must hold the released `Guard` and `Upstream`.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -45,7 +48,8 @@ pub struct PolicySet {
     /// The paths to watch for changes: the policy directory, its files, and the files of plugins,
     /// authenticators and upstreams.
     pub files: Vec<PathBuf>,
-    /// What the files said, also the settings for which a released type has no field.
+    /// The policy in the gateway's current type. It has the router, and the settings for which a released type has
+    /// no field.
     loaded: Box<own::PolicySet>,
 }
 
@@ -90,8 +94,8 @@ pub struct ResolvedPath<'a> {
     pub filed: Option<String>,
     /// Whether the upstream must get `filed` instead of the client's bytes.
     pub forwards_filed: bool,
-    /// Whether other spellings of the same path may be filed differently, and the route does not allow
-    /// that. They would get other derived keys.
+    /// Whether other spellings of the same path may have another `filed`, and the route does not allow that. They
+    /// would get other derived keys.
     pub is_ambiguous: bool,
 }
 
@@ -129,6 +133,8 @@ impl PolicySet {
         Ok(ResolvedPath { matched, filed, forwards_filed, is_ambiguous })
     }
 
+    /// Converts from the current type. Fails if a route or an authenticator has a setting that the released types
+    /// cannot express.
     pub(super) fn of(loaded: own::PolicySet) -> Result<Self, Problems> {
         let upstreams = map_values(&loaded.upstreams, |own| Arc::new(Upstream::of(own)));
         // Validation has resolved every name.
@@ -164,11 +170,12 @@ impl PolicySet {
     }
 }
 
-/// The routes keep their order.
+/// Converts to the current type. The routes keep their order, because the router refers to them by index.
 impl From<&PolicySet> for own::PolicySet {
     fn from(policy: &PolicySet) -> Self {
-        let upstream = |one: &Upstream| one.to_own(policy.loaded.upstreams.get(&one.name));
-        let upstreams = map_values(&policy.upstreams, |one| upstream(one));
+        let upstream =
+            |released: &Upstream| released.to_own(policy.loaded.upstreams.get(&released.name));
+        let upstreams = map_values(&policy.upstreams, |released| upstream(released));
         let auths = map_values(&policy.auths, |auth| {
             auth.to_own(policy.loaded.auths.get(&auth.name), upstream)
         });
@@ -225,7 +232,8 @@ impl Route {
     }
 }
 
-/// Without its policy, the settings that the released types lack have their defaults.
+/// Converts a route alone. Its loaded policy is not available, so the settings that the released types lack get
+/// their defaults.
 impl From<&Route> for own::Route {
     fn from(route: &Route) -> Self {
         let guard = route.guard.as_ref().map(|guard| guard.to_own(None));
@@ -247,11 +255,11 @@ impl Routed for Route {
     }
 }
 
-/// The refusal of a value by a released function.
+/// The error for a valid setting that the released types cannot express.
 pub(super) fn not_expressible(field: String, what: &str) -> Problem {
     Problem { file: None, field, rule: format!("{what}, which this binary cannot read") }
 }
 
-fn map_values<A, B>(all: &BTreeMap<String, A>, convert: impl Fn(&A) -> B) -> BTreeMap<String, B> {
-    all.iter().map(|(name, value)| (name.clone(), convert(value))).collect()
+fn map_values<A, B>(map: &BTreeMap<String, A>, convert: impl Fn(&A) -> B) -> BTreeMap<String, B> {
+    map.iter().map(|(name, value)| (name.clone(), convert(value))).collect()
 }

@@ -1,4 +1,8 @@
-//! The released scope, which has a cookie in the name of its header.
+//! `ScopeSource` of the stable public API (see `released.rs`), and its conversion from and to the gateway's current
+//! type in `own`.
+//!
+//! The *scope* of a key is the caller to whom it belongs. The released enum has no variant for a cookie, so it
+//! encodes the cookie's name in the variant `Header`.
 
 use crate::routes::key_rule as own;
 

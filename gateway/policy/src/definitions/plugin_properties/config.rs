@@ -1,4 +1,6 @@
-//! Reads the `config` of a built-in plugin. The plugin validates it, so a wrong value counts as missing here.
+//! Reads the `config` of a built-in plugin, to find the plugin's properties (see `plugin_properties.rs`).
+//!
+//! The plugin itself validates its `config`, so a value of the wrong type counts as missing here.
 
 use std::collections::BTreeMap;
 
@@ -32,12 +34,17 @@ impl Config {
         !self.list(setting).is_empty()
     }
 
-    /// A constant such as `text:path-param:id` counts too, because released epochs depend on that.
+    /// Whether any list in the configuration has an entry with `path-param:`.
+    ///
+    /// A constant such as `text:path-param:id` counts too, although it reads no parameter. This must stay so,
+    /// because the stored descriptions of key settings (*epochs*) of earlier releases depend on it.
     pub(super) fn names_path_parameter(&self) -> bool {
         let mut parts = self.0.keys().flat_map(|setting| self.parts(setting));
         parts.any(|part| part.contains("path-param:"))
     }
 
+    /// Whether the fingerprint leaves something out: `ignore` is set, or `fingerprint` lacks the path, query or
+    /// body.
     pub(super) fn compares_only_a_part(&self) -> bool {
         let compares = |wanted: &str| self.parts("fingerprint").any(|part| part == wanted);
         let compares_all = compares("path")
@@ -53,11 +60,11 @@ impl Config {
         tables.flat_map(|table| table.values()).any(|call| call["derive"] == true)
     }
 
-    /// In the format of `PluginSpec::config_json`.
+    /// The configuration without these settings, in the format of `PluginSpec::config_json`.
     pub(super) fn json_without(&self, settings: &[&str]) -> String {
-        let kept = self.0.iter().filter(|(setting, _)| !settings.contains(&setting.as_str()));
+        let remaining = self.0.iter().filter(|(setting, _)| !settings.contains(&setting.as_str()));
         // Serialising JSON values cannot fail.
-        serde_json::to_string(&kept.collect::<BTreeMap<_, _>>()).unwrap_or_default()
+        serde_json::to_string(&remaining.collect::<BTreeMap<_, _>>()).unwrap_or_default()
     }
 
     fn list(&self, setting: &str) -> &[Value] {

@@ -1,13 +1,16 @@
-//! The changes that can be made to a policy file, whatever its format.
+//! The changes that a `Draft` can make to a policy file, whether it is TOML or YAML.
+//!
+//! They set a route's `overlap`, which keeps its previous key settings valid for a while. They also add or remove
+//! the named *definitions*, such as plugins, to which an overlap refers.
 
 use serde_json::{Map, Value};
 
 use crate::routes::written::Section;
 
-/// Stands above each definition that an edit adds.
+/// The comment above each definition that an edit adds.
 pub(super) const DEFINITION_COMMENT: &str = "# Only for `overlap`.";
 
-/// The order in which fields are written. The others follow by the alphabet.
+/// The order in which fields are written. All others follow in alphabetical order.
 const FIELD_ORDER: [&str; 15] = [
     "until",
     "operation",
@@ -32,16 +35,17 @@ pub enum Edit {
     Overlaps {
         /// The route's position in the file.
         position: usize,
-        /// The tables.
+        /// The new value of `overlap`: one table for each earlier version of the key settings.
         tables: Vec<Value>,
     },
-    /// Adds a definition.
+    /// Adds a definition with this name and these fields.
     Define(Section, String, Value),
     /// Removes a definition.
     Remove(Section, String),
 }
 
 impl Edit {
+    /// Applies the edit to a parsed policy. `Draft::edit` compares the edited text with this result.
     pub(super) fn apply(&self, policy: &mut Value) {
         match self {
             Self::Overlaps { position, tables } => {
@@ -59,6 +63,7 @@ impl Edit {
         }
     }
 
+    /// The edit as an instruction, for an operator who has to make it by hand.
     pub(super) fn describe(&self) -> String {
         match self {
             Self::Overlaps { position, tables } => match overlap_value(tables) {
@@ -73,7 +78,7 @@ impl Edit {
     }
 }
 
-/// One table is written without a list, which releases up to 0.5.0 read too.
+/// The value of `overlap`. A single table is written without a list, so that releases up to 0.5.0 can read it too.
 fn overlap_value(tables: &[Value]) -> Option<Value> {
     match tables {
         [] => None,

@@ -1,11 +1,11 @@
-//! Applies edits to the text of a TOML policy.
+//! Applies the edits of a `Draft` (see `edit.rs`) to the text of a TOML policy, and keeps its comments and layout.
 
 use serde_json::Value as Json;
 use toml_edit::{Array, DocumentMut, InlineTable, Item, Table, TableLike, Value};
 
 use super::edit::{DEFINITION_COMMENT, Edit, in_order};
 
-/// `None` if the text lacks what an edit refers to.
+/// The edited text. `None` if the text lacks what an edit refers to.
 pub(super) fn edit(text: &str, edits: &[Edit]) -> Option<String> {
     let mut document: DocumentMut = text.parse().ok()?;
     for edit in edits {
@@ -16,6 +16,7 @@ pub(super) fn edit(text: &str, edits: &[Edit]) -> Option<String> {
                 set_overlaps(route.as_table_like_mut()?, tables, is_inline)?;
             }
             Edit::Define(section, name, fields) => {
+                // A new section is implicit, so that only `[plugin.NAME]` is written, without an empty `[plugin]`.
                 let mut implicit = Table::new();
                 implicit.set_implicit(true);
                 let named = document.entry(section.key()).or_insert(implicit.into());
@@ -32,6 +33,7 @@ pub(super) fn edit(text: &str, edits: &[Edit]) -> Option<String> {
     Some(document.to_string())
 }
 
+/// Sets or removes a route's `overlap`. Several tables get one line each, unless the route is an inline table.
 fn set_overlaps(route: &mut dyn TableLike, tables: &[Json], is_inline: bool) -> Option<()> {
     let mut tables: Vec<Value> = tables.iter().map(value_of).collect::<Option<_>>()?;
     let mut value = match tables.len() {
@@ -49,6 +51,8 @@ fn set_overlaps(route: &mut dyn TableLike, tables: &[Json], is_inline: bool) -> 
             list.into()
         }
     };
+    // A plain value is replaced in place, with the comments around it. Dotted keys and `[route.overlap]` are
+    // removed, and the value is added anew.
     match route.get_mut("overlap").and_then(Item::as_value_mut) {
         Some(old) if !old.as_inline_table().is_some_and(InlineTable::is_dotted) => {
             *value.decor_mut() = old.decor().clone();
@@ -62,7 +66,7 @@ fn set_overlaps(route: &mut dyn TableLike, tables: &[Json], is_inline: bool) -> 
     Some(())
 }
 
-/// `None` for null, which TOML does not have.
+/// Converts JSON to TOML. `None` for null, which TOML does not have.
 fn value_of(json: &Json) -> Option<Value> {
     Some(match json {
         Json::Null => return None,

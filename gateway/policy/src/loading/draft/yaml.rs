@@ -1,7 +1,7 @@
-//! Applies edits to the text of a YAML policy in block style.
+//! Applies the edits of a `Draft` (see `edit.rs`) to the text of a YAML policy in block style.
 //!
-//! It finds entries by their indentation, and writes values in flow style. The caller parses the result, so a layout
-//! that this misreads is never saved.
+//! It works on lines, so comments and layout are kept. It finds entries by their indentation, and writes values in
+//! flow style (`{ a: 1 }`). The caller parses the result, so a layout that this misreads is never saved.
 
 use std::ops::Range;
 
@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::edit::{DEFINITION_COMMENT, Edit, in_order};
 
-/// `None` if the text has another layout.
+/// The edited text. `None` if the text has another layout.
 pub(super) fn edit(text: &str, edits: &[Edit]) -> Option<String> {
     let mut lines = Lines(text.lines().map(str::to_owned).collect());
     for edit in edits {
@@ -25,16 +25,18 @@ pub(super) fn edit(text: &str, edits: &[Edit]) -> Option<String> {
 struct Lines(Vec<String>);
 
 impl Lines {
+    /// Sets or removes the `overlap` of the route at `position` in the list `route`.
     fn set_overlaps(&mut self, position: usize, tables: &[Value]) -> Option<()> {
         let routes = self.section("route")?;
-        let dash = self.indent_of_children(&routes)?;
+        let dash_column = self.indent_of_children(&routes)?;
         let mut starts =
-            (routes.start + 1..routes.end).filter(|at| indent(&self.0[*at]) == Some(dash));
+            (routes.start + 1..routes.end).filter(|at| indent(&self.0[*at]) == Some(dash_column));
         let start = starts.nth(position)?;
         let route = start..self.without_final_comments(starts.next().unwrap_or(routes.end));
-        let after_dash = self.0[start].get(dash..)?.strip_prefix('-')?;
+        let after_dash = self.0[start].get(dash_column..)?.strip_prefix('-')?;
+        // The column of the route's fields. The first field is either on the line of the dash, or on the next one.
         let column = match indent(after_dash) {
-            Some(spaces) => dash + 1 + spaces,
+            Some(spaces) => dash_column + 1 + spaces,
             None => self.indent_of_children(&route)?,
         };
         let old = self.entry(start + 1..route.end, column, "overlap");
@@ -79,23 +81,27 @@ impl Lines {
         Some(())
     }
 
+    /// The lines of a top-level entry.
     fn section(&self, name: &str) -> Option<Range<usize>> {
         self.entry(0..self.0.len(), 0, name)
     }
 
-    /// The lines of the entry whose key is in this column. The items of a list may be in that column too.
+    /// The lines of the entry `name` whose key begins in `column`, including its value. The items of a list that is
+    /// its value may begin in that column too.
     fn entry(&self, within: Range<usize>, column: usize, name: &str) -> Option<Range<usize>> {
         let has_key = |line: &str| {
             let found = line.trim_start().split_once(':').map(|(found, _)| found);
             indent(line) == Some(column)
                 && found.is_some_and(|found| found.trim().trim_matches(['"', '\'']) == name)
         };
-        let is_next = |line: &str| {
+        let begins_next_entry = |line: &str| {
             let is_item = line.trim_start().starts_with('-');
-            indent(line).is_some_and(|own| own < column || own == column && !is_item)
+            indent(line).is_some_and(|line_column| {
+                line_column < column || line_column == column && !is_item
+            })
         };
         let start = within.clone().find(|at| has_key(&self.0[*at]))?;
-        let end = (start + 1..within.end).find(|at| is_next(&self.0[*at]));
+        let end = (start + 1..within.end).find(|at| begins_next_entry(&self.0[*at]));
         Some(start..self.without_final_comments(end.unwrap_or(within.end)))
     }
 
@@ -103,19 +109,20 @@ impl Lines {
         self.0.get(parent.start + 1..parent.end)?.iter().find_map(|line| indent(line))
     }
 
-    /// Empty lines and comments before `end` belong to what follows.
+    /// Moves `end` back over empty lines and comments, because they belong to the entry that follows.
     fn without_final_comments(&self, end: usize) -> usize {
         self.0[..end].iter().rposition(|line| indent(line).is_some()).map_or(0, |last| last + 1)
     }
 }
 
-/// `None` for an empty line or a comment.
+/// The number of leading spaces. `None` for an empty line or a comment.
 fn indent(line: &str) -> Option<usize> {
     let content = line.trim_start_matches(' ');
     (!content.trim().is_empty() && !content.starts_with('#')).then(|| line.len() - content.len())
 }
 
-/// JSON is valid YAML. This only adds spaces, and leaves out the quotes of simple keys.
+/// Writes a value in YAML's flow style. JSON is valid YAML, so this only adds spaces, and leaves out the quotes of
+/// simple keys.
 fn flow(value: &Value) -> String {
     match value {
         Value::Array(items) => {
