@@ -1,4 +1,5 @@
-//! Checks the rules between fields, and converts documents to the runtime types.
+//! Validates the parsed policy files (*documents*), and converts them to the runtime types. The reader has
+//! already checked each field by itself. This module checks the rules between fields.
 //!
 //! Every check runs even after an error, so that all errors are reported together. An invalid field
 //! has been reported by the reader, and has its default here. The result is then discarded.
@@ -52,7 +53,10 @@ pub(crate) struct Definitions {
     pub(crate) routes: Vec<Route>,
 }
 
-/// Validates everything except the settings. `complete` is false if a file could not be read.
+/// Validates everything except the settings sections, and writes errors and warnings to `report`.
+///
+/// `secrets` is `None` if `[secrets]` is invalid or was not loaded. `is_unsealed` is true if records are known
+/// to be stored without encryption. `complete` is false if a file could not be read.
 pub(crate) fn policy(
     files: Vec<FileDocument>,
     secrets: Option<Secrets>,

@@ -1,4 +1,9 @@
-//! The released settings, which cannot express a PostgreSQL store.
+//! The type `Settings` as earlier releases of this crate exported it, and its conversions to and from the
+//! current type.
+//!
+//! An exported struct cannot gain a field, nor an enum a variant, without breaking its users. So these
+//! *released* types stay as they are, and cannot express newer settings, such as a PostgreSQL store. The
+//! gateway itself uses `process::settings::Settings`, which is imported here as `own::Settings`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -117,6 +122,7 @@ impl Settings {
         own::Settings::from(self).needs_restart(&loaded.into())
     }
 
+    /// Converts the current settings to the released type. Fails if they use a setting that this type lacks.
     pub(super) fn of(settings: &own::Settings) -> Result<Self, Problems> {
         let refusal = |field: &str| {
             let problem = not_expressible(field.to_owned(), "is a newer setting");

@@ -1,4 +1,5 @@
-//! The first policy that `oncegate init` writes.
+//! The methods of `Starter` that earlier releases exported, kept for the users of this crate. A `Starter`
+//! describes the first policy that `oncegate init` writes.
 
 use crate::init::setup::{Setup, first_policy, join};
 pub use crate::init::{Api, Caller, Kind, SENDERS, Starter, Write, parse_sender, parse_upstream};
@@ -11,8 +12,8 @@ impl Starter {
 
     /// The policy in TOML. `sealing_key` is 32 random bytes in base64.
     ///
-    /// [`load`](crate::load()) reads it, so it has the comparison `multipart` where a recipe has
-    /// `media-type`.
+    /// The text must be valid for the released [`load`](crate::load()). So where a recipe compares bodies with
+    /// the mode `media-type`, this policy uses `multipart`.
     pub fn policy(&self, sealing_key: &str) -> Result<String, String> {
         let setup = Setup { is_for_released_load: true, ..Setup::default() };
         Ok(first_policy(self, &setup, sealing_key)?.text)

@@ -1,4 +1,8 @@
-//! The released upstream, which lacks `forwarded_headers`.
+//! The type `Upstream` as earlier releases of this crate exported it, and its conversions to and from the
+//! current type, which is imported here as `OwnUpstream`.
+//!
+//! An exported struct cannot gain a field without breaking its users. So this *released* type lacks the newer
+//! setting `forwarded_headers`.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -66,7 +70,8 @@ impl Upstream {
         upstream!(own => Self {})
     }
 
-    /// `loaded` has the settings for which this type has no field. It is shared if nothing was changed.
+    /// Converts back to the current type. `loaded` is the upstream that was read from the policy, and supplies
+    /// the settings for which this type has no field. If the result equals `loaded`, that `Arc` is reused.
     pub(super) fn to_own(&self, loaded: Option<&Arc<OwnUpstream>>) -> Arc<OwnUpstream> {
         let Some(loaded) = loaded else { return Arc::new(self.into()) };
         let own = upstream!(self => OwnUpstream { forwarded_headers: loaded.forwarded_headers });
@@ -74,7 +79,7 @@ impl Upstream {
     }
 }
 
-/// Without its policy, the settings that the released upstream lacks have their defaults.
+/// No loaded upstream is available here, so the settings that the released type lacks get their defaults.
 impl From<&Upstream> for OwnUpstream {
     fn from(upstream: &Upstream) -> Self {
         upstream!(upstream => Self { forwarded_headers: true })

@@ -1,5 +1,6 @@
-//! The published contract of an API: how the gateway's refusals look on a route, and which headers
-//! its answers carry.
+//! The `contract` of a route makes the gateway's responses follow the conventions that an API has published,
+//! such as Stripe's. It sets the status, error code and headers of each *refusal* (an error response that the
+//! gateway makes itself), and adds headers to other responses.
 //!
 //! A contract changes only what clients see. Identities, fingerprints, records, metrics and logs do
 //! not depend on it.
@@ -17,8 +18,8 @@ pub(crate) const PRESETS: [(&str, &str); 5] = [
     ("oasis-repeatable-requests", include_str!("contract/oasis-repeatable-requests.toml")),
 ];
 
-/// The codes of the refusals that a route can give. A test of the server compares them with its
-/// table.
+/// The codes of the refusals that can occur on a route. A test in the server crate checks that this list agrees
+/// with the server's table of problems.
 pub const ROUTE_REFUSALS: &[&str] = &[
     "answer-not-kept",
     "answer-withheld",
@@ -106,8 +107,11 @@ impl Contract {
         self.refusals.get(&RefusalSelector::Code(code))?.status
     }
 
-    /// The rule for the refusal with this code and status of the gateway. The rule for the code wins
-    /// over that for the resulting status, and both win over that for its class.
+    /// The changes to one refusal. `code` and `status` are the values that the gateway would use without a
+    /// contract.
+    ///
+    /// Up to three rules are merged. The rule for the code wins over the rule for the resulting status, and
+    /// both win over the rule for the class of that status, such as 4xx.
     pub fn refusal(&self, code: &'static str, status: u16) -> RefusalRule {
         let status = self.status(code).unwrap_or(status);
         let selectors = [

@@ -65,6 +65,7 @@ const PARTS: [(&str, ProblemPart); 6] = [
     ("retry", ProblemPart::Retry),
 ];
 
+/// Literal text, or a placeholder. `is_quoted` is true if the placeholder stands between double quotes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum BodyPiece {
     Text(String),
@@ -126,6 +127,7 @@ impl BodyTemplate {
                 }
                 BodyPiece::Part { part, is_quoted } => {
                     let value = value(*part).to_string();
+                    // Inside a string of the template, leave out the quotes that JSON puts around the value.
                     let within = value.strip_prefix('"').and_then(|text| text.strip_suffix('"'));
                     body.push_str(within.filter(|_| *is_quoted).unwrap_or(&value));
                 }

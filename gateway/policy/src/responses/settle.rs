@@ -1,4 +1,11 @@
-//! Decides what the status of an upstream response means for the reservation.
+//! Decides what the status of an upstream response means for the request's key. This is called *settling*, and
+//! has three results:
+//!
+//! - *store*: the response is final, and retries get it replayed;
+//! - *release*: the request was not executed, so the key is freed and a retry may run;
+//! - *unknown*: the request may or may not have been executed.
+//!
+//! A route can override the defaults with its setting `settle`.
 
 use oncegate_config::form::Form;
 use oncegate_config::reader::{Node, Read};
@@ -78,7 +85,8 @@ pub struct Evidence {
     pub asks_for_retry: bool,
     /// Whether it is an error page that a framework uses both for refusals and for timeouts.
     pub may_be_timeout: bool,
-    /// Set if the response asks for the same request again, later or with something added.
+    /// Set if the response tells the client to send the same request again, later or with something added. The
+    /// value is the proof with which the key is then released.
     pub demand: Option<Proof>,
 }
 
@@ -88,11 +96,14 @@ pub struct Evidence {
 /// also applies to 503.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SettleTable {
+    /// The HTTP statuses and classes that the route lists, in the order of precedence.
     pub(crate) configured: Vec<(StatusPattern, Meaning)>,
+    /// The gRPC statuses that the route lists by name.
     pub(crate) named: Vec<(RpcStatus, Meaning)>,
     /// The name of a plugin that is called before this table is used.
     pub plugin: Option<String>,
-    /// Whether final responses are stored. If not, a completed operation leaves a tombstone.
+    /// Whether final responses are stored. If not, a completed operation leaves a tombstone: a record without a
+    /// response.
     pub keep: bool,
     /// Whether a 408 or 503 frees the key only with [`Evidence`].
     pub require_evidence: bool,
@@ -154,6 +165,7 @@ impl SettleTable {
         }
     }
 
+    /// The judgement for a status that the route does not list.
     fn by_default(&self, status: u16, evidence: Evidence) -> Judgement {
         if let Some(proof) = evidence.demand {
             Judgement::Release(proof)

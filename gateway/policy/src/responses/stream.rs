@@ -1,4 +1,5 @@
-//! `stream` of a route: which answers flow piece by piece, and what happens when nobody reads them.
+//! The setting `stream` of a route: which responses are passed to the client while they arrive, and what
+//! happens when no client reads such a stream any more.
 
 use std::time::Duration;
 

@@ -1,8 +1,12 @@
-//! Which requests a set of routes guards, and which of them another set does not.
+//! Finds the write requests that one set of routes guards and another set does not. This shows whether a change
+//! of policy removes protection.
 //!
-//! The routes may come from a policy, from the store's history or from a gateway's status. Two sets are
-//! compared by sample requests: one for each guarded route, one for each route that may take a part of its
-//! requests, and one for each other spelling of its path.
+//! The routes may come from a policy, from the store's policy history or from a gateway's status. Two sets are
+//! compared by routing sample requests through both. Each guarded route gets one sample for its own pattern,
+//! one for each unprotected route that may take a part of its requests, and one for each other spelling of its
+//! path.
+//!
+//! A route with `match.variants` also takes its path in any letter case, and with or without a trailing slash.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -16,10 +20,10 @@ use crate::routes::guard::Mode;
 use crate::routes::policy_set::PolicySet;
 use crate::values::method::SAFE_METHODS;
 
-/// The methods that are tried beside those that a route lists.
+/// The methods that are tried in addition to those that a route lists.
 const USUAL_WRITES: [&str; 4] = ["POST", "PUT", "PATCH", "DELETE"];
 
-/// What a comparison needs of a route.
+/// The parts of a route that are needed to compare two sets of routes.
 #[derive(Clone, Debug)]
 pub struct RouteOutline {
     /// The name of its operation.
@@ -38,12 +42,13 @@ pub struct Coverage {
     routes: Vec<RouteOutline>,
     matcher: Matcher,
     variants: Variants,
+    /// The routes that have no guard, or are in shadow mode.
     unprotected: RouteIndex,
-    /// All routes, by [`folded`].
+    /// All routes, indexed by their patterns in the form that [`folded`] gives.
     all: RouteIndex,
 }
 
-/// What a policy does with a write. The name is the operation of the route that takes it.
+/// What a policy does with a write request. The string is the operation of the route that takes the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Handling<'a> {
     /// It runs once.
@@ -69,7 +74,7 @@ pub struct GuardedWrites {
 struct ExampleRequest {
     host: String,
     path: String,
-    /// The path for people.
+    /// The path as messages show it: where possible a route's pattern, such as `/orders/{id}`.
     shown: String,
 }
 
@@ -85,7 +90,7 @@ impl Coverage {
         Self::new(routes.collect())
     }
 
-    /// Routes of which no more is known.
+    /// Builds the coverage from outlines, for routes whose whole policy is not available.
     pub fn new(routes: Vec<RouteOutline>) -> Self {
         let matcher = Matcher::new(routes.iter().map(|route| &route.matcher));
         let variants =
@@ -118,59 +123,63 @@ impl Coverage {
         folded(pattern).flat_map(|matcher| self.all.candidates(&matcher)).collect()
     }
 
-    /// Like [`Self::routes_near`]. But if a route with `variants` has this pattern, those that it outranks are left out.
+    /// Like [`Self::routes_near`], but narrower if a route with `variants` has exactly this pattern. That route
+    /// wins over routes with fewer fixed path segments, so those are left out.
     pub fn routes_for_variants(&self, pattern: &RequestPattern) -> BTreeSet<usize> {
         let mut near = self.routes_near(pattern);
-        let is_less_specific = |at: &usize| {
-            fixed_segments(&self.routes[*at].matcher.path) < fixed_segments(&pattern.matcher.path)
+        let is_less_specific = |position: &usize| {
+            fixed_segments(&self.routes[*position].matcher.path)
+                < fixed_segments(&pattern.matcher.path)
         };
-        let mut with_variants = near.iter().filter(|at| self.routes[**at].has_variants);
-        // Among the routes with `variants`, a less specific path can win, for example by its host.
+        let mut with_variants = near.iter().filter(|position| self.routes[**position].has_variants);
+        // Leave nothing out if a less specific route has `variants` too: it can win, for example by its host.
         if !with_variants.clone().any(is_less_specific)
-            && with_variants.any(|at| self.routes[*at].pattern() == *pattern)
+            && with_variants.any(|position| self.routes[*position].pattern() == *pattern)
         {
-            near.retain(|at| !is_less_specific(at));
+            near.retain(|position| !is_less_specific(position));
         }
         near
     }
 
     /// The writes that these routes guard, and those of `after` do not.
     pub fn lost_in(&self, after: &Self) -> Vec<GuardedWrites> {
-        let mut all = Vec::new();
+        let mut all_lost = Vec::new();
         for (index, route) in self.routes.iter().enumerate().filter(|(_, route)| route.protects()) {
             let others = after.unprotected.candidates(&route.matcher).into_iter();
             let others = others.filter_map(|other| Some(&after.routes.get(other)?.matcher));
-            // A method that is lost for the route's own pattern needs no further example.
+            // The methods that lose their guard for the route's whole pattern. They need no further example.
             let mut wholly_lost = BTreeSet::new();
-            let mut named = BTreeSet::new();
-            for (number, (sample, listed)) in route.samples(others).into_iter().enumerate() {
+            // Each pair of a method and the route that now takes it is reported only once.
+            let mut reported = BTreeSet::new();
+            for (sample_index, (sample, listed)) in route.samples(others).into_iter().enumerate() {
                 let listed = route.matcher.methods.iter().chain(listed).map(String::as_str);
                 let mut lost = BTreeMap::<_, Vec<String>>::new();
                 for method in listed.chain(USUAL_WRITES).collect::<BTreeSet<_>>() {
-                    let taker = after.find(&sample, method);
+                    let new_route = after.find(&sample, method);
                     if !SAFE_METHODS.contains(&method)
                         && !wholly_lost.contains(method)
                         && self.find(&sample, method) == Some(index)
-                        && after.handling_by(taker) != Handling::Guarded
-                        && named.insert((method, taker))
+                        && after.handling_by(new_route) != Handling::Guarded
+                        && reported.insert((method, new_route))
                     {
-                        lost.entry(taker).or_default().push(method.to_owned());
-                        if number == 0 && taker.is_some() {
+                        lost.entry(new_route).or_default().push(method.to_owned());
+                        // The first sample stands for the route's whole pattern.
+                        if sample_index == 0 && new_route.is_some() {
                             wholly_lost.insert(method);
                         }
                     }
                 }
-                all.extend(lost.into_values().map(|methods| GuardedWrites {
+                all_lost.extend(lost.into_values().map(|methods| GuardedWrites {
                     operation: route.operation.clone(),
                     methods,
                     sample: sample.clone(),
                 }));
             }
         }
-        all
+        all_lost
     }
 
-    /// Those of `writes` that these routes do not guard, by what happens to them.
+    /// The part of `writes` that these routes do not guard, grouped by how they handle it instead.
     pub fn gaps_in(&self, writes: &GuardedWrites) -> BTreeMap<Handling<'_>, GuardedWrites> {
         let mut gaps = BTreeMap::new();
         for method in &writes.methods {
@@ -202,7 +211,8 @@ impl Coverage {
     }
 }
 
-/// The pattern in lower case. With `variants`, also with or without a trailing slash.
+/// The pattern with its path in lower case. With `variants`, a second pattern follows, in which the trailing
+/// slash is added or removed.
 fn folded(pattern: &RequestPattern) -> impl Iterator<Item = RouteMatch> {
     let path = &pattern.matcher.path;
     let toggled = pattern.has_variants.then(|| path.with_toggled_slash()).flatten();
@@ -221,25 +231,28 @@ impl RouteOutline {
         self.mode == Some(Mode::Enforce)
     }
 
-    /// Requests that this route may take, each with further methods to try. The first one stands for its
-    /// whole pattern.
+    /// Sample requests that this route may take: first one that stands for its whole pattern, then one for each
+    /// of `others` whose path intersects with it. Each sample comes with further methods to try.
     fn samples<'a>(
         &'a self,
         others: impl Iterator<Item = &'a RouteMatch>,
     ) -> Vec<(ExampleRequest, &'a [String])> {
-        let own = &self.matcher;
+        let this_route = &self.matcher;
         let shared_with = |other: &'a RouteMatch| {
-            let path = own.path.common(&other.path)?;
+            let path = this_route.path.common(&other.path)?;
             let is_whole = |pattern: &&PathPattern| pattern.common(pattern).as_ref() == Some(&path);
-            let shown = [&own.path, &other.path].into_iter().find(is_whole);
+            let shown = [&this_route.path, &other.path].into_iter().find(is_whole);
             let shown = shown.map_or_else(|| path.clone(), ToString::to_string);
-            let host = own.host.as_ref().or(other.host.as_ref()).cloned().unwrap_or_default();
+            let host =
+                this_route.host.as_ref().or(other.host.as_ref()).cloned().unwrap_or_default();
             Some((ExampleRequest { host, path, shown }, other.methods.as_slice()))
         };
-        let mut samples: Vec<_> = [own].into_iter().chain(others).filter_map(shared_with).collect();
+        let mut samples: Vec<_> =
+            [this_route].into_iter().chain(others).filter_map(shared_with).collect();
         let Some((whole, _)) = samples.first().cloned() else { return samples };
-        if matches!(own.path.segments().last(), Some(Segment::Rest(_))) {
-            // Other routes may take the short paths below `{*rest}`, but none takes only such a long one.
+        if matches!(this_route.path.segments().last(), Some(Segment::Rest(_))) {
+            // Other routes may take the short paths below `{*rest}`. So also try a path with more segments than
+            // a pattern can have, which only a pattern with `{*rest}` matches.
             let deeper = samples.clone().into_iter().map(|(sample, listed)| {
                 (
                     ExampleRequest { path: sample.path + &"/{}".repeat(SEGMENTS_MAX), ..sample },
@@ -248,15 +261,15 @@ impl RouteOutline {
             });
             samples.extend(deeper);
         }
-        let mut also = |path: String, shown: String| {
+        let mut add_sample = |path: String, shown: String| {
             samples.push((ExampleRequest { host: whole.host.clone(), path, shown }, &[]));
         };
         if self.has_variants {
             let toggled = |path: &str| {
                 path.strip_suffix('/').map_or_else(|| format!("{path}/"), str::to_owned)
             };
-            also(toggled(&whole.path), toggled(&whole.shown));
-            also(whole.path.to_ascii_uppercase(), whole.shown.to_ascii_uppercase());
+            add_sample(toggled(&whole.path), toggled(&whole.shown));
+            add_sample(whole.path.to_ascii_uppercase(), whole.shown.to_ascii_uppercase());
         }
         samples
     }

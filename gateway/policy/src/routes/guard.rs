@@ -1,4 +1,7 @@
 //! The guard of a route: the settings that prevent duplicate executions.
+//!
+//! Some settings refer to *overlaps*. After a change of how keys are made, an overlap keeps the previous
+//! settings in use for a while, so that retries still find their records. See the module `key_rule`.
 
 use std::time::Duration;
 
@@ -29,8 +32,9 @@ pub struct Guard {
     pub lists_methods: bool,
     /// The source of the scope.
     pub scope: ScopeSource,
-    /// The scope of a request that lacks the header of `scope`, or in which its authenticator finds
-    /// nobody. Such a request has no record without this setting, so it is no part of the epoch.
+    /// The scope of a request that lacks the header of `scope`, or in which the authenticator finds no user.
+    /// Without this setting such a request has no record. So the setting is not part of the route's epoch, the
+    /// digest of everything that decides the identities and fingerprints of records.
     pub scope_fallback: Option<ScopeFallback>,
     /// What to do with a request that lacks its scope, if the route says so. See
     /// [`Guard::forwards_without_scope`].
@@ -110,7 +114,8 @@ impl Guard {
         self.retention_of(None).granted(requested)
     }
 
-    /// The times of one of the route's overlaps, or those of its own rule.
+    /// The retention settings of the overlap `old`, or with `None` those of the route itself. An overlap
+    /// inherits each one that it does not set.
     pub fn retention_of(&self, old: Option<&OldKeys>) -> Retention {
         let usual = old.and_then(|old| old.retention).unwrap_or(self.retention);
         Retention {
@@ -120,17 +125,24 @@ impl Guard {
         }
     }
 
-    /// The entries of `scope_fallback` that an overlap with this scope gets if it names none. They also serve an old
-    /// scope by a header, but not another authenticator.
+    /// The entries of the route's `scope_fallback` that an overlap inherits if it lists none itself. `scope` is
+    /// the overlap's scope.
+    ///
+    /// With the route's own scope, the overlap inherits all entries. With another scope that uses a header, it
+    /// inherits the entries that name a different header. With another authenticator, it inherits none.
     pub fn fallback_inherited_by(&self, scope: &ScopeSource) -> Vec<ScopeSource> {
-        let serves = |source: &&ScopeSource| {
+        let is_inherited = |source: &&ScopeSource| {
             *scope == self.scope
-                || scope.header().zip(source.header()).is_some_and(|(usual, own)| usual != own)
+                || scope
+                    .header()
+                    .zip(source.header())
+                    .is_some_and(|(of_scope, of_entry)| of_scope != of_entry)
         };
-        self.fallback_sources().iter().filter(serves).cloned().collect()
+        self.fallback_sources().iter().filter(is_inherited).cloned().collect()
     }
 
-    /// The scope that counts for a request with these headers: `usual`, or the fallback.
+    /// The scope that applies to a request with these headers. That is `usual`, unless the request lacks the
+    /// header of `usual` and has the header of an entry in `scope_fallback`.
     pub fn scope_for<'a>(&'a self, usual: &'a ScopeSource, headers: &HeaderMap) -> &'a ScopeSource {
         let is_sent = |scope: &ScopeSource| {
             scope.header().map(|name| headers.get(name).is_some_and(|value| !value.is_empty()))
@@ -146,8 +158,10 @@ impl Guard {
         self.scope_fallback.as_ref().map_or(&[], |fallback| &fallback.sources)
     }
 
-    /// Whether a request without its scope is forwarded unprotected, and not refused. A visitor has no
-    /// cookie at first, so such a request is usual.
+    /// Whether a request without its scope is forwarded unprotected instead of being refused.
+    ///
+    /// If `missing_scope` is not set, a scope with a cookie follows `missing_key`: a new visitor has no cookie
+    /// yet, so such requests are normal. Other scopes then refuse the request.
     pub fn forwards_without_scope(&self) -> bool {
         let by_default = || self.scope.cookie().map(|_| self.missing_key);
         self.missing_scope.or_else(by_default) == Some(MissingKey::Forward)

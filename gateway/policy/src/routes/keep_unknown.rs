@@ -11,17 +11,18 @@ const FACTOR_MAX: u32 = 1000;
 const EXPECTED: &str =
     "a duration of up to 90d such as \"7d\", or a multiple of `retention` from \"1x\" to \"1000x\"";
 
-/// The value as it is written.
+/// The setting as the policy writes it: a duration such as `"7d"`, or a multiple of `retention` such as `"7x"`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum KeepUnknown {
     For(Duration),
-    /// A multiple suits all routes: one that keeps answers for seconds, against double clicks, must not
-    /// refuse an equal request for days.
+    /// A multiple of `retention`, which suits any route as a default. A route that keeps responses for only
+    /// seconds, to catch double clicks, must not refuse an equal request for days.
     Times(u32),
 }
 
 impl KeepUnknown {
-    /// Never less than the retention, and never more than the longest one.
+    /// The duration for a route with this retention. It is capped at `LONGEST`, but is never less than the
+    /// retention.
     pub(crate) fn with_retention(self, retention: Duration) -> Duration {
         let wanted = match self {
             Self::For(duration) => duration,

@@ -1,4 +1,9 @@
-//! The rules by which requests find their records: the current one, and the old ones of overlaps.
+//! Key rules and overlaps.
+//!
+//! A *key rule* is the settings of a route that decide which record a request belongs to: its operation, key
+//! plugins, scope and fingerprint. After a change of these settings, a retry would no longer find the record of
+//! its first attempt, and would run again. An *overlap* prevents that: it keeps the old rule in the policy
+//! until a given time, and requests are looked up by both rules.
 
 use std::time::{Duration, SystemTime};
 
@@ -142,7 +147,7 @@ pub struct OldKeys {
     pub only_forms: bool,
     /// The previous `only_consecutive`, if the overlap names it.
     pub only_consecutive: Option<bool>,
-    /// The requests that the rule had. It has no key for the route's other requests.
+    /// The requests to which the old rule applied. It yields no key for the route's other requests.
     pub requests: RequestFilter,
     /// The previous `retention`, if the overlap names it.
     pub retention: Option<Duration>,
@@ -152,10 +157,10 @@ pub struct OldKeys {
     pub refuse_for: Option<Duration>,
 }
 
-/// For how long the finished records of a key rule count.
+/// How long the finished records of a key rule are kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
-    /// Unless a plugin requests another time.
+    /// The retention that applies unless a plugin requests another one.
     pub usual: Duration,
     /// The longest time that a plugin may request.
     pub max: Duration,
@@ -172,7 +177,8 @@ impl Retention {
 }
 
 impl OldKeys {
-    /// Whether it has the settings of `other`, except perhaps for the fingerprint and the path parameters.
+    /// Whether this old rule has the same settings as `other`, apart from the fingerprint and from the fields
+    /// that only an overlap has, such as its path parameters.
     pub fn has_identities_of(&self, other: KeyRule<'_>) -> bool {
         KeyRule { fingerprint: &self.fingerprint, old: Some(self), ..other } == self.rule()
     }

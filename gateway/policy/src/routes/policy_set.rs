@@ -51,10 +51,12 @@ pub struct PolicySet {
     pub written: Arc<Written>,
     /// Those of the warnings that name a misspelled environment variable.
     pub(crate) ignored_variables: Vec<Warning>,
-    /// By the names of `plugins`.
+    /// The properties of each entry of `plugins`, by its name.
     pub(crate) properties: BTreeMap<String, PluginProperties>,
     pub(crate) router: Arc<Router>,
-    /// No two guarded routes share an operation. An unguarded one may have that of a guarded one.
+    /// The guarded routes by operation, including the previous operations in their overlaps. No two guarded
+    /// routes share an operation. An unguarded route may have the operation of a guarded one, and is not
+    /// listed.
     pub(crate) guarded: HashMap<Operation, Arc<Route>>,
 }
 
@@ -84,7 +86,8 @@ impl PolicySet {
         self.router.resolve(&self.routes, host, method, sent)
     }
 
-    /// The guard of the route that has this operation, or else had it before its overlap.
+    /// The guard of the route that has this operation. Failing that, the guard of a route that was renamed, and
+    /// still has this operation in an overlap.
     pub fn guard_of(&self, operation: &Operation) -> Option<&Guard> {
         self.guarded.get(operation)?.guard.as_ref()
     }
@@ -102,7 +105,7 @@ pub type MatchedRoute<'a> = Found<'a, Route>;
 /// The route of a request, and the spellings of its path.
 pub type ResolvedPath<'a> = Resolved<'a, Route>;
 
-/// The index of [`PolicySet::guard_of`].
+/// Builds the map in which [`PolicySet::guard_of`] looks up operations.
 pub(crate) fn by_operation(routes: &[Arc<Route>]) -> HashMap<Operation, Arc<Route>> {
     let mut all = HashMap::new();
     for route in routes {
@@ -115,7 +118,7 @@ pub(crate) fn by_operation(routes: &[Arc<Route>]) -> HashMap<Operation, Arc<Rout
     all
 }
 
-/// The index of [`PolicySet::properties_of`].
+/// Builds the map in which [`PolicySet::properties_of`] looks up plugins.
 pub(crate) fn properties_by_name(
     plugins: &BTreeMap<String, PluginSpec>,
 ) -> BTreeMap<String, PluginProperties> {
@@ -210,17 +213,19 @@ impl Route {
             return Some(OldRuleUse::Fully);
         }
         let guard = self.guard.as_ref()?;
-        let running = guard.overlap.rules().iter().filter(|other| now < other.until);
+        // The overlap has ended. Its records have the old fingerprint, which is needed for as long as an active rule
+        // may find one of them.
+        let active = guard.overlap.rules().iter().filter(|other| now < other.until);
         let may_find_its_records = |rule: KeyRule<'_>| {
             let fallback = rule.old.map_or(guard.fallback_sources(), OldKeys::fallback);
             let has_fallback = !fallback.is_empty() || !old.fallback().is_empty();
             // Two plugins can find the same key, and two scopes the same entry of `scope_fallback`.
             old.operation == *rule.operation && (old.scope == *rule.scope || has_fallback)
         };
-        let is_looked_up = (running.map(OldKeys::rule).chain(self.key_rule()))
+        let is_looked_up = (active.map(OldKeys::rule).chain(self.key_rule()))
             .any(|rule| may_find_its_records(rule) && old.fingerprint != *rule.fingerprint);
-        let kept = old.until.checked_add(record_lifetime(guard))?;
-        (is_looked_up && now < kept).then_some(OldRuleUse::AsFingerprint)
+        let records_expire_at = old.until.checked_add(record_lifetime(guard))?;
+        (is_looked_up && now < records_expire_at).then_some(OldRuleUse::AsFingerprint)
     }
 }
 

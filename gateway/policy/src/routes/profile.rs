@@ -1,4 +1,8 @@
-//! Which settings the gateways of a fleet compare, and under which names.
+//! Lists the settings of a policy that make up its *profile*. Gateways that share a store (a *fleet*) compare
+//! their profiles, to warn when they are configured differently.
+//!
+//! In each `profiled!` below, `settings` are always compared, `options` only if they differ from the default
+//! after `unless`, and `omitted` fields are not compared here.
 //!
 //! **The quoted names are a stored format**, which other releases read. A new field does not compile until it
 //! is listed here. List it under `options`, so that a policy without it keeps its profile.
@@ -15,9 +19,9 @@ use crate::routes::policy_set::Route;
 
 /// The names of settings, each with its [`ProfileText`].
 pub struct ProfileFields {
-    /// Those that every release has.
+    /// The settings that every release has in its profile.
     pub settings: Vec<(&'static str, String)>,
-    /// Later ones. `None` stands for the default.
+    /// The settings that later releases added. `None` stands for the default value.
     pub options: Vec<(&'static str, Option<String>)>,
 }
 
@@ -52,7 +56,7 @@ profiled! {
         "upstream_timeout": upstream_timeout, "problem_form": problem_form, "contract": contract,
         "ambiguous_paths": ambiguous_paths,
     }
-    // The server adds these.
+    // The server crate adds these fields to the profile itself.
     omitted { operation, matcher, upstream, guard }
 }
 
@@ -76,7 +80,7 @@ profiled! {
         "keep_undelivered": keep_undelivered unless None,
         "scope_fallback": scope_fallback unless None,
     }
-    // The server compares their epoch.
+    // These decide how keys are made. The server compares them through the epoch, its digest of these settings.
     omitted { plugins, scope, fingerprint, overlap }
 }
 
@@ -90,7 +94,7 @@ profiled! {
         "eject_after": eject_after, "eject_for": eject_for, "health": health,
     }
     options { "forwarded_headers": forwarded_headers unless true }
-    // Places, which may differ between machines.
+    // Addresses and paths, which may differ between machines.
     omitted { declared_in, endpoints, host, allow_addresses, tls }
 }
 
@@ -131,6 +135,7 @@ profiled! {
     omitted { upstream }
 }
 
+/// The text of `value`, or `None` if it is the default.
 fn unless<T: ProfileText + PartialEq>(value: &T, default: &T) -> Option<String> {
     (value != default).then(|| value.profile_text())
 }

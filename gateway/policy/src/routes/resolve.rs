@@ -1,10 +1,13 @@
-//! Finds the route of a path as the client sent it, so that no spelling gets past a guard.
+//! Finds the route for a path as the client sent it, so that no unusual spelling of a path bypasses a guard.
 //!
-//! A path is matched and filed in one spelling, and forwarded in the client's bytes. The upstream may
-//! read those bytes as another path. One rule covers that: **no reading of the forwarded bytes takes
-//! another guarded route.** If the client's bytes break the rule, the canonical form is forwarded. A path
-//! without a canonical form is refused then. It is also refused if a reading has no route or another
-//! upstream, because the policy does not expose that path of this upstream.
+//! The gateway normalises a path, and uses that spelling (called `filed`) for routing, keys and fingerprints.
+//! The upstream gets the client's original bytes, and may interpret them as another path: `/a%2Fb` may become
+//! `/a/b`. Each path that a server might see in those bytes is called a *reading*.
+//!
+//! One rule keeps this safe: **no reading of the forwarded bytes matches another guarded route.** If the
+//! client's bytes break the rule, the canonical form is forwarded instead. A path that has no canonical form is
+//! refused in that case. Such a path is also refused if a reading has no route, or a route to another upstream,
+//! because the policy does not expose that path of this upstream.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -16,14 +19,15 @@ use crate::matching::readings;
 use crate::matching::variants::Variants;
 use crate::routes::guard::Mode;
 
-/// Finds routes in the list that it was made from.
+/// Finds routes by their position. Its methods must get the same list of routes from which it was built.
 #[derive(Debug)]
 pub(crate) struct Router {
     pub(crate) matcher: Matcher,
     pub(crate) variants: Variants,
 }
 
-/// What a [`Router`] reads of a route, be it the product's or the released one.
+/// What a [`Router`] needs to know about a route. Both the current `Route` and the one in `released` implement
+/// it.
 pub(crate) trait Routed {
     fn routing(&self) -> Routing<'_>;
     /// `None` if a request with this method is not guarded.
@@ -54,8 +58,8 @@ pub struct Resolved<'a, R> {
     pub filed: Option<String>,
     /// Whether the upstream must get `filed` instead of the client's bytes.
     pub forwards_filed: bool,
-    /// Whether other spellings of the same path may be filed differently, and the route does not allow
-    /// that. They would get other derived keys.
+    /// Whether other spellings of the same path may be normalised differently, and so get other derived keys.
+    /// Always false on a route with `ambiguous_paths = "allow"`.
     pub is_ambiguous: bool,
 }
 
@@ -105,11 +109,14 @@ impl Router {
             Ok(filed) => {
                 let matched = self.route(routes, host, method, &filed);
                 let filed = (filed != sent).then(|| Cow::into_owned(filed));
-                // The canonical form itself goes upstream unchecked: no spelling is safer.
+                // Forward the canonical form if the client's bytes have too many readings, or one that matches
+                // another guarded route. The canonical form itself is not checked, because no spelling is
+                // safer.
                 let forwards_filed = filed.is_some()
                     && matched.as_ref().is_some_and(|matched| {
-                        readings::of_plain(sent).is_none_or(|all| {
-                            let mut others = all.iter().filter_map(|reading| route_of(reading));
+                        readings::of_plain(sent).is_none_or(|all_readings| {
+                            let mut others =
+                                all_readings.iter().filter_map(|reading| route_of(reading));
                             others.any(|other| is_other_guard(other, matched.route, method))
                         })
                     });
@@ -117,6 +124,7 @@ impl Router {
             }
             Err(error) => error,
         };
+        // The path has no canonical form, so it is accepted only if all of its readings are harmless.
         readings::check_decoded(sent)?;
         let filed = readings::normalised(sent);
         let matched = self.route(routes, host, method, &filed).ok_or(error)?;
@@ -126,15 +134,16 @@ impl Router {
             AmbiguousPaths::Allow => false,
             AmbiguousPaths::Refuse => return Err(error.into()),
         };
-        // A route for a whole tree does not say how the upstream reads the paths of other routes in it.
+        // `"allow"` on a route that ends in `{*rest}` does not say how the upstream reads the paths of other
+        // routes below it. So for such a route, the readings with decoded slashes are always checked.
         let is_tree = matches!(routing.matcher.path.segments().last(), Some(Segment::Rest(_)));
-        let all = readings::of_ambiguous(sent, is_ambiguous || is_tree)
+        let all_readings = readings::of_ambiguous(sent, is_ambiguous || is_tree)
             .ok_or(PathRefusal::TooManyReadings)?;
         let is_harmless = |other: &Arc<R>| {
             !is_other_guard(other, matched.route, method)
                 && other.routing().upstream == routing.upstream
         };
-        if !all.iter().all(|reading| route_of(reading).is_some_and(is_harmless)) {
+        if !all_readings.iter().all(|reading| route_of(reading).is_some_and(is_harmless)) {
             return Err(PathRefusal::OtherRoute);
         }
         let filed = (filed != sent).then_some(filed);
@@ -142,7 +151,8 @@ impl Router {
     }
 }
 
-/// Whether `other` would protect a request that takes `route`. Shadow mode protects nothing.
+/// Whether `other` is a different route than `route`, and enforces a guard for this method. A guard in shadow
+/// mode protects nothing.
 fn is_other_guard<R: Routed>(other: &Arc<R>, route: &Arc<R>, method: &str) -> bool {
     !Arc::ptr_eq(other, route) && other.mode_for(method) == Some(Mode::Enforce)
 }

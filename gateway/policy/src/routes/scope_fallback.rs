@@ -1,4 +1,5 @@
-//! `scope_fallback` of a route: the credentials that identify a caller whom `scope` does not identify.
+//! The setting `scope_fallback` of a route: headers or cookies that identify a caller when `scope` finds none.
+//! For example, a route may authenticate users, and identify partners by their `X-Api-Key`.
 
 use oncegate_config::form::Form;
 use oncegate_config::reader::{Node, Read};
@@ -6,7 +7,8 @@ use oncegate_config::reader::{Node, Read};
 use crate::routes::key_rule::ScopeSource;
 use crate::values::headers::Header;
 
-/// Headers and cookies, each as a scope of its own. Beside a scope by a header, it is one header.
+/// The headers and cookies of the setting, each as a scope of its own. If `scope` is a header, validation
+/// allows only one entry, which must be another header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScopeFallback {
     /// In the order of the policy. Never empty.
@@ -14,12 +16,13 @@ pub struct ScopeFallback {
 }
 
 impl ScopeFallback {
-    /// As the policy has it, with commas between the entries.
+    /// The entries as the policy writes them, separated by commas.
     pub fn describe(&self) -> String {
         Self::describe_entries(&self.sources)
     }
 
-    /// The same for any list of entries. The text is part of stored epochs, so it must not change.
+    /// Like `describe`, for any list of entries. The text must not change: gateways write it to the store, in
+    /// their descriptions of key rules (epochs).
     pub fn describe_entries(sources: &[ScopeSource]) -> String {
         let entry = |source: &ScopeSource| match source.cookie() {
             Some(name) => format!("{COOKIE_PREFIX}{name}"),

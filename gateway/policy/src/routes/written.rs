@@ -1,4 +1,7 @@
-//! The definitions of a policy as its files have them, without defaults. An overlap copies them into a later policy.
+//! The plugins, authenticators and upstreams of a policy exactly as its files define them, without defaults.
+//!
+//! An *overlap* keeps a route's previous key settings in use after a change. The definitions that those
+//! settings refer to are then copied from here into the new policy.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -17,7 +20,7 @@ pub enum Section {
 }
 
 impl Section {
-    /// Each comes before those to which it can refer.
+    /// All sections. Each comes before the sections to which its definitions can refer.
     pub const ALL: [Self; 3] = [Self::Plugin, Self::Auth, Self::Upstream];
 
     /// Its key in a policy file.

@@ -22,13 +22,13 @@ pub(super) fn authenticator(
     references: &References,
     report: &Report,
 ) -> Option<Authenticator> {
-    let kinds = [
+    let kinds_absent = [
         document.jwt.is_absent(),
         document.api_key.is_absent(),
         document.client_certificate.is_absent(),
         document.forward.is_absent(),
     ];
-    if kinds.iter().filter(|absent| !**absent).count() != 1 {
+    if kinds_absent.iter().filter(|absent| !**absent).count() != 1 {
         let rule = "must have one of `jwt`, `api_key`, `client_certificate` and `forward`";
         report.problem(place, rule);
         return None;

@@ -1,5 +1,6 @@
-//! Builds the contract of a route from its preset and its own fields, and checks it against the
-//! route's other fields.
+//! Builds the `contract` of a route from its preset and its own fields, and checks it against the route's other
+//! fields. A contract makes the gateway's error responses and headers follow the conventions of an API. A
+//! preset is a built-in contract, such as `stripe`.
 
 use std::sync::LazyLock;
 
@@ -67,6 +68,7 @@ fn caller_header<'a>(route: &'a RouteDocument, references: &'a References) -> Op
     }
 }
 
+/// Parses the TOML of a preset. `None` if it is invalid.
 fn parse(text: &str) -> Option<CheckedContract> {
     let value = Toml::from_str::<Value>(text).ok()?;
     let report = Report::default();

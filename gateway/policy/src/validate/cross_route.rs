@@ -33,6 +33,7 @@ impl CheckedRoute {
     }
 }
 
+/// Reports each route whose `match` clashes with that of an earlier route.
 pub(super) fn check_clashes(routes: &[CheckedRoute], report: &Report) {
     let known: Vec<_> =
         routes.iter().filter_map(|route| Some((route, route.matcher.as_ref()?))).collect();
@@ -79,16 +80,17 @@ pub(super) fn warn_of_other_hosts(routes: &[CheckedRoute], report: &Report) {
         matcher.find(host, method, path) == Some(index)
     };
     let mut unguarded = RouteIndex::default();
-    for (n, (_, route)) in known.iter().enumerate() {
+    for (position, (_, route)) in known.iter().enumerate() {
         if route.guard.is_none() && route.matcher.host.is_none() {
-            unguarded.insert(&route.matcher, n);
+            unguarded.insert(&route.matcher, position);
         }
     }
-    for (n, (checked, guarded)) in known.iter().enumerate() {
+    for (position, (checked, guarded)) in known.iter().enumerate() {
         let (Some(host), Some(at)) = (&guarded.matcher.host, &checked.matcher) else { continue };
         if guarded.guard.is_none() {
             continue;
         }
+        // Look for a request that takes the guarded route with its host, and an unguarded route without it.
         let bypass = unguarded.candidates(&guarded.matcher).into_iter().find(|index| {
             let route = known[*index].1;
             let path = match share_endpoint(&route.upstream, &guarded.upstream) {
@@ -100,7 +102,7 @@ pub(super) fn warn_of_other_hosts(routes: &[CheckedRoute], report: &Report) {
             path.is_some_and(|path| {
                 methods.any(|method| {
                     guarded.guard_for(method).is_some()
-                        && takes(n, host, method, &path)
+                        && takes(position, host, method, &path)
                         && takes(*index, "", method, &path)
                 })
             })

@@ -122,7 +122,8 @@ pub(super) fn guard(
     let probe = super::probe::check(document.probe, &guard, upstream_timeout, references, report);
     Some(match guard.mode {
         Mode::Enforce => Guard { probe, ..guard },
-        // Shadow mode sends no probes, and never changes or delays a request.
+        // Shadow mode sends no probes, and never changes or delays a request. So the settings for that are
+        // turned off.
         Mode::Shadow => Guard {
             probe: None,
             two_phase: false,
@@ -133,6 +134,7 @@ pub(super) fn guard(
     })
 }
 
+/// Checks that `scope_fallback` can be combined with this scope. The error is a message for the operator.
 fn check_fallback(fallback: &ScopeFallback, scope: &ScopeSource) -> Result<(), &'static str> {
     let sources = fallback.sources.as_slice();
     let has_repeat = (1..sources.len()).any(|at| sources[..at].contains(&sources[at]));
@@ -147,13 +149,15 @@ fn check_fallback(fallback: &ScopeFallback, scope: &ScopeSource) -> Result<(), &
     }
 }
 
-/// Whether the operator has configured `settle`. The fields that an edition sets do not count:
-/// they affect only a few statuses.
+/// Whether the operator has written `settle`, as opposed to the loader, which inserts the defaults of the
+/// policy's edition. Those are `require_evidence` and `release_refusals`. They do not count, because they
+/// affect only a few statuses.
 fn is_explicit(settle: &Field<SettleDocument>) -> bool {
     let Field::Given(settle) = settle else { return !settle.is_absent() };
     let SettleDocument { store, release, unknown, keep, plugin, require_evidence, .. } =
         &settle.value;
     let has_no_list = [store, release, unknown].iter().all(|list| list.is_absent());
+    // An edition that adds to `settle` always sets `require_evidence`. So a table without it is the operator's.
     require_evidence.is_absent() || !(has_no_list && keep.is_absent() && plugin.is_absent())
 }
 
@@ -198,12 +202,12 @@ fn check_retention(document: &RouteDocument, place: &Place, report: &Report) {
     if !document.retention.is_valid() {
         return;
     }
-    let own = |key: &str| place.member(key, place.origin.clone());
+    let place_of = |key: &str| place.member(key, place.origin.clone());
     if let Field::Given(retries) = &document.client_retries_for
         && retries.value > retention
     {
         report.problem(
-            &own("retention"),
+            &place_of("retention"),
             format!(
                 "must be at least `client_retries_for` ({}), not {}: a client that still retries after the record is gone runs the operation again",
                 format_duration(retries.value),

@@ -41,15 +41,18 @@ pub(super) fn listener(document: ListenerDocument) -> Listener {
 pub(super) fn tls(document: TlsDocument, report: &Report) -> Option<TlsSettings> {
     let client_certificate = document.client_certificate.value;
     let requests_certificate = client_certificate != ClientCertificate::None;
+    // `certificate` and `key` may be left out only together, and only if `directory` is set.
     let needs_pair = document.directory.is_absent()
         || !document.certificate.is_absent()
         || !document.key.is_absent();
+    // The name of each field, its value, and whether it is required.
     let keys = [
         ("certificate", &document.certificate, needs_pair),
         ("key", &document.key, needs_pair),
         ("directory", &document.directory, false),
         ("client_ca", &document.client_ca, requests_certificate),
     ];
+    // The place of the first field that turns TLS on. Without such a field, there is no TLS.
     let configured = keys.iter().find_map(|(_, field, _)| field.place());
     let configured =
         configured.or(document.client_certificate.place().filter(|_| requests_certificate))?;

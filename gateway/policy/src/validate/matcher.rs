@@ -15,9 +15,9 @@ pub(super) fn matcher(
 ) -> Option<At<RouteMatch>> {
     let At { value: document, place } = matching;
     let path = document.path.given().map(|At { value: path, place }| {
-        if let Some(ours) = proposal(path.as_str()) {
+        if let Some(suggestion) = proposal(path.as_str()) {
             let note = format!(
-                "matches only the literal text `{path}`, which looks like a pattern of another router. Did you mean `{ours}`?"
+                "matches only the literal text `{path}`, which looks like a pattern of another router. Did you mean `{suggestion}`?"
             );
             report.warn(&place, note);
         }

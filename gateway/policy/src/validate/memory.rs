@@ -1,8 +1,11 @@
 //! Lowers the defaults of the settings that bound memory, so that together they fit a memory limit.
 //!
-//! A part of the limit is for the program and its compiled plugins. The rest is divided into
-//! shares. A written value is never changed. The budget, `overload.memory`, is divided between bodies and
-//! answers, so that requests which hold their bodies always get room for their answers.
+//! A part of the limit is set aside for the binary and its compiled plugins. The rest is divided into 14 equal
+//! shares: 8 for the budget `overload.memory`, 3 for plugin instances, 2 for running operations and 1 for
+//! connections. A value that the operator has set is never changed.
+//!
+//! A quarter of the budget is for request bodies, and the rest for responses. They are separate so that
+//! requests which hold their bodies always get room for their responses.
 
 use oncegate_config::reader::WithDefault;
 use oncegate_config::size::Size;
@@ -11,7 +14,8 @@ use crate::document::settings::{ListenerDocument, OverloadDocument, PluginLimits
 use crate::process::control_group::ControlGroup;
 
 const MIB: usize = 1 << 20;
-/// The program gets an eighth of the limit, and at least this, but at most half.
+/// The binary gets an eighth of the limit. That is raised to this minimum, but never to more than half of the
+/// limit.
 const PROGRAM_BYTES_MIN: usize = 96 * MIB;
 /// What a running operation needs outside the budget: a small answer with its copies, and the read buffer
 /// of its upstream connection.
@@ -23,7 +27,8 @@ const BUDGET_BYTES: usize = 1024 * MIB;
 /// The sum of the shares in [`fit`].
 const SHARES: usize = 14;
 
-/// The settings that have no value unless they are asked for.
+/// The memory limit and the budget. Each is `None` unless the operator has set it or asked for it to be
+/// derived.
 pub(super) struct Fitted {
     /// `overload.memory_limit`, or with `overload.fit_memory` that of the control group.
     pub(super) limit: Option<usize>,
@@ -31,6 +36,8 @@ pub(super) struct Fitted {
     pub(super) budget: Option<usize>,
 }
 
+/// Lowers the defaults in these sections to fit the memory limit, if there is one. `group` is the process's
+/// cgroup.
 pub(super) fn fit(
     group: ControlGroup,
     listener: &mut ListenerDocument,
@@ -58,6 +65,7 @@ pub(super) fn fit(
     Fitted { limit, budget }
 }
 
+/// Lowers a setting to at most `fitting`, unless the operator has set it.
 fn lower<T: Ord + Copy>(setting: &mut WithDefault<T>, fitting: T) {
     if setting.is_absent() {
         setting.value = setting.value.min(fitting);

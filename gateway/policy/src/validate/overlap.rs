@@ -1,4 +1,5 @@
-//! Validates the `overlap` of a route.
+//! Validates the `overlap` of a route. After a change of how keys are made, an overlap keeps the previous
+//! settings in use until a given time, so that retries still find their records.
 //!
 //! The server does the checks that need state: whether the overlap matches the running policy, and
 //! how far away `until` is.
@@ -48,6 +49,8 @@ pub(super) fn check(
     }
 }
 
+/// Validates one table of `overlap`. Returns `None` if it lacks a valid `until`, or has no effect. It may also
+/// change `guard.on_unknown`: see the end of the function.
 fn old_keys(
     document: OverlapDocument,
     place: &Place,
@@ -106,7 +109,7 @@ fn old_keys(
         retention_max: document.retention_max.value(),
         refuse_for: document.refuse_for.value(),
     };
-    let now = KeyRule {
+    let current_rule = KeyRule {
         operation,
         plugins: &guard.plugins,
         scope: &guard.scope,
@@ -115,8 +118,9 @@ fn old_keys(
         fallback: None,
         old: Some(&old),
     };
-    // Undoing a change leaves such a table. The review of the reload decides whether keys would be lost.
-    if !broken && old.rule() == now && old.requests.path.is_none() {
+    // An overlap that equals the current rule is left over when a change is undone, so it is only a warning.
+    // The server decides at the reload whether keys would be lost.
+    if !broken && old.rule() == current_rule && old.requests.path.is_none() {
         report.warn(
             place,
             "has no effect, because the route has the same settings. `oncegate overlap` writes the overlap that a change needs",
@@ -124,7 +128,8 @@ fn old_keys(
         return None;
     }
     if let Some(place) = key_place.filter(|_| guard.on_unknown == OnUnknown::Retry) {
-        // `receipts` refuses "retry", but 0.6.0 loads such a route if it has this overlap.
+        // `receipts` with `on_unknown = "retry"` is normally an error. But release 0.6.0 loads such a route if
+        // it has this overlap, so it must stay valid.
         if guard.receipts {
             guard.on_unknown = OnUnknown::Hold;
         }

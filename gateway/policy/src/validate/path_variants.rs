@@ -1,5 +1,7 @@
-//! Warns if a variant of a guarded path takes an unguarded route, or if a route with `variants` takes the requests of
-//! another host.
+//! Warns about two mistakes with *variants* of a path, which differ only in letter case or in a trailing slash:
+//!
+//! - A variant of a guarded path matches an unguarded route.
+//! - A route with `match.variants`, which accepts all variants of its path, takes the requests of another host.
 //!
 //! Routes compare paths byte for byte, but Express, ASP.NET and others ignore case and a trailing
 //! slash. Such an upstream treats `/V1/Payments/` as `/v1/payments`, and a catch-all route would
@@ -30,7 +32,7 @@ pub(super) fn warn(routes: &[CheckedRoute], report: &Report) {
     let known: Vec<(&CheckedRoute, &Route)> =
         routes.iter().filter_map(|checked| Some((checked, checked.route.as_ref()?))).collect();
     let matcher = Matcher::new(known.iter().map(|(_, route)| &route.matcher));
-    let loose = Variants::new(known.iter().map(|(_, route)| route.matcher_and_variants()));
+    let variant_routes = Variants::new(known.iter().map(|(_, route)| route.matcher_and_variants()));
     let mut gaps: BTreeMap<usize, Vec<Gap<'_>>> = BTreeMap::new();
     for (checked, guarded) in known.iter().filter(|(_, route)| route.guard.is_some()) {
         let host = guarded.matcher.host.as_deref().unwrap_or("");
@@ -39,7 +41,7 @@ pub(super) fn warn(routes: &[CheckedRoute], report: &Report) {
             let Some(matched) = matcher.find(host, method, &path) else { continue };
             let unguarded = known[matched].1;
             if unguarded.guard.is_some()
-                || loose.find(host, method, &path, Some(&unguarded.matcher)).is_some()
+                || variant_routes.find(host, method, &path, Some(&unguarded.matcher)).is_some()
                 || !share_endpoint(&unguarded.upstream, &guarded.upstream)
             {
                 continue;
@@ -55,15 +57,16 @@ pub(super) fn warn(routes: &[CheckedRoute], report: &Report) {
         let Some(at) = &known[*matched].0.matcher else { continue };
         report.warn(&at.place, text(known[*matched].0, gaps));
     }
-    warn_of_other_upstreams(&known, &matcher, &loose, report);
+    warn_of_other_upstreams(&known, &matcher, &variant_routes, report);
 }
 
-/// A route with `variants` wins over a catch-all route, even if only that one has a host. So that host's requests go to
-/// the wrong upstream. Comparing the host first would move requests away from their records.
+/// Warns if a route with `variants` and no host takes requests from the catch-all route of a host, and so sends
+/// them to the wrong upstream. The precedence itself cannot be changed: if hosts were compared first, such
+/// requests would move to another route, and no longer find their records.
 fn warn_of_other_upstreams(
     known: &[(&CheckedRoute, &Route)],
     matcher: &Matcher,
-    loose: &Variants,
+    variant_routes: &Variants,
     report: &Report,
 ) {
     let hosts: BTreeSet<&str> =
@@ -75,16 +78,17 @@ fn warn_of_other_upstreams(
         let path = route.matcher.path.filled_in("{}", "");
         let unlisted = if route.matcher.methods.is_empty() { WRITES } else { &[] };
         for host in &hosts {
-            let loser = |method: &str| {
+            let displaced_route = |method: &str| {
                 let (of_host, other) = known[matcher.find(host, method, &path)?];
-                let is_taken =
-                    loose.find(host, method, &path, Some(&other.matcher)) == Some(position);
+                let is_taken = variant_routes.find(host, method, &path, Some(&other.matcher))
+                    == Some(position);
                 let has_own_upstream = !share_endpoint(&other.upstream, &route.upstream);
                 (is_taken && other.matcher.host.is_some() && has_own_upstream).then_some(of_host)
             };
             let mut methods =
                 route.matcher.methods.iter().map(String::as_str).chain(unlisted.iter().copied());
-            let (Some(of_host), Some(at)) = (methods.find_map(loser), &checked.matcher) else {
+            let (Some(of_host), Some(at)) = (methods.find_map(displaced_route), &checked.matcher)
+            else {
                 continue;
             };
             let path = &route.matcher.path;
@@ -98,6 +102,7 @@ fn warn_of_other_upstreams(
     }
 }
 
+/// The warning for one unguarded route. It names the first gap, and counts the others.
 fn text(unguarded: &CheckedRoute, gaps: &[Gap<'_>]) -> String {
     let [Gap { guarded, method, paths }, others @ ..] = gaps else { return String::new() };
     let others = match others.len() {

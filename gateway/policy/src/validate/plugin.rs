@@ -8,9 +8,11 @@ use super::verify;
 use crate::definitions::plugin::{Component, FormerComponent, FormerVersion, PluginSpec};
 use crate::document::plugin::PluginDocument;
 
-/// The default of `reuse`. A plugin from a file gets a new instance for each call, so that it
-/// cannot leak data between requests. Built-in plugins are trusted like the gateway, and
-/// instantiation is most of their cost. After this many calls, their allocation block is used up.
+/// The defaults of `reuse`: how many calls one instance of a plugin serves.
+///
+/// A plugin from a file gets a new instance for each call, so that it cannot leak data between requests.
+/// Built-in plugins are trusted like the gateway, and instantiation is most of their cost. After this many
+/// calls, the fixed block of memory from which they allocate is used up.
 const BUILTIN_REUSE_DEFAULT: usize = 100;
 const FILE_REUSE_DEFAULT: usize = 1;
 
@@ -57,7 +59,8 @@ pub(super) fn check(
     })
 }
 
-/// Returns an error if `same_keys_as` lacks `sha256`, or names the current version.
+/// `same_keys_as` declares that this version of a plugin makes the same keys as the `former` one. Returns an
+/// error if a plugin that is not built in lacks `sha256`, or if `former` is the current version.
 fn same_keys_as_error(
     former: &FormerVersion,
     component: &Component,

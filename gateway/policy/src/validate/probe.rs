@@ -1,5 +1,6 @@
-//! Validates `[route.probe]`. A false "never happened" runs an operation twice, so settings that
-//! could cause one are refused.
+//! Validates `[route.probe]`. A probe is a request that asks the upstream whether an operation with an unknown
+//! outcome has run. A false "never happened" runs the operation twice, so settings that could cause one are
+//! refused.
 
 use std::time::Duration;
 
@@ -84,6 +85,7 @@ fn by_plugin(
     ProbeSource::Plugin(references.plugin(name.clone(), report))
 }
 
+/// Validates a probe without a plugin: its request, and the rules that interpret its response.
 fn rules_of(
     document: ProbeDocument,
     place: &Place,
@@ -203,6 +205,8 @@ fn check_placeholders(
     }
 }
 
+/// The setting `after`: how long an outcome must be unknown before "never happened" is trusted. The default is
+/// the upstream's timeout, and a shorter time gets a warning.
 fn after(field: &Field<Duration>, upstream_timeout: Option<Duration>, report: &Report) -> Duration {
     let timeout_of_upstream = upstream_timeout.unwrap_or_default();
     let Field::Given(At { value: after, place }) = field else { return timeout_of_upstream };
@@ -236,7 +240,7 @@ fn rules(
 fn rule(document: At<ProbeRuleDocument>, method: &str, report: &Report) -> Option<At<ProbeRule>> {
     let At { value: document, place } = document;
     let status = document.status.given();
-    let alone = document.pointer.is_absent() != document.equals.is_absent();
+    let is_only_one_written = document.pointer.is_absent() != document.equals.is_absent();
     let pointer = document.pointer.given();
     let equals = document.equals.given();
     let body = match (pointer, equals) {
@@ -247,11 +251,11 @@ fn rule(document: At<ProbeRuleDocument>, method: &str, report: &Report) -> Optio
             }
             Some(ProbeValue { pointer: pointer.value, equals: equals.value.0 })
         }
-        (Some(at), None) if alone => {
+        (Some(at), None) if is_only_one_written => {
             report.problem(&at.place, "needs `equals`, the value to compare with");
             None
         }
-        (None, Some(at)) if alone => {
+        (None, Some(at)) if is_only_one_written => {
             report.problem(&at.place, "needs `pointer`, the place of the value");
             None
         }

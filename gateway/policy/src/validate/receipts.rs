@@ -1,4 +1,5 @@
-//! Validates `receipts` of a route.
+//! Refuses the settings that conflict with `receipts` on a route. With receipts, the upstream records each
+//! execution in its own database, so the gateway can safely send a request again after a failure.
 
 use oncegate_config::error::Place;
 use oncegate_config::reader::Report;
@@ -6,7 +7,7 @@ use oncegate_core::OnUnknown;
 
 use crate::routes::guard::Guard;
 
-/// `place` is the route's.
+/// Reports each conflicting setting. `place` is the location of the route.
 pub(super) fn check(guard: &Guard, place: &Place, report: &Report) {
     let conflicts = [
         (

@@ -115,7 +115,8 @@ pub(super) fn path_in(field: Field<String>) -> Option<PathBuf> {
     field.given().map(|at| resolve_path(&at.place, at.value.as_ref()))
 }
 
-/// The path in a field such as `token_file`. `direct` is the place of the field that it replaces.
+/// The resolved path in a field such as `token_file`. `direct` is the place of the field that holds the secret
+/// itself, such as `token`, if that is set. Setting both is an error.
 pub(super) fn secret_file(
     file: Field<String>,
     direct: Option<&Place>,

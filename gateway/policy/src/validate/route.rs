@@ -29,6 +29,7 @@ const UNGUARDED_KEYS: &[&str] = &[
     "key",
 ];
 
+/// Validates a route. Its valid parts are returned even after an error, for the checks across routes.
 pub(super) fn check(
     document: At<RouteDocument>,
     references: &References,
@@ -88,13 +89,13 @@ fn is_guarded(document: &RouteDocument, place: &Place, report: &Report) -> bool 
         Field::Given(plugins) => !plugins.value.is_empty,
     };
     let written = document.written().into_iter();
-    let guards: Vec<&str> = written.filter(|key| !UNGUARDED_KEYS.contains(key)).collect();
-    if !has_plugins && !guards.is_empty() {
+    let guard_fields: Vec<&str> = written.filter(|key| !UNGUARDED_KEYS.contains(key)).collect();
+    if !has_plugins && !guard_fields.is_empty() {
         report.problem(
             &place.member("key", place.origin.clone()),
             format!(
                 "is required because the route sets {}: a route without `key` is not protected",
-                listed(&guards)
+                listed(&guard_fields)
             ),
         );
         return true;

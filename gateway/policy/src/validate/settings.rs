@@ -78,16 +78,18 @@ fn admin(document: AdminDocument, report: &Report) -> Admin {
 
 /// The two listeners must not share an address. Port 0 selects a free port, so it never collides.
 fn check_addresses(listener: &ListenerDocument, admin: &AdminDocument, report: &Report) {
-    let one = listener.address.value;
-    let other = admin.address.value;
-    let any = one.ip().is_unspecified() || other.ip().is_unspecified();
-    let same = one.port() == other.port() && one.port() != 0 && (any || one.ip() == other.ip());
-    if same && listener.address.is_valid() && admin.address.is_valid() {
+    let client_address = listener.address.value;
+    let admin_address = admin.address.value;
+    let has_wildcard = client_address.ip().is_unspecified() || admin_address.ip().is_unspecified();
+    let collides = client_address.port() == admin_address.port()
+        && client_address.port() != 0
+        && (has_wildcard || client_address.ip() == admin_address.ip());
+    if collides && listener.address.is_valid() && admin.address.is_valid() {
         let place = admin.address.place().cloned();
         report.problem(
             &place.unwrap_or_else(|| Place::program("admin.address")),
             format!(
-                "must not be the address of the listener ({one}): clients would reach the admin API"
+                "must not be the address of the listener ({client_address}): clients would reach the admin API"
             ),
         );
     }
@@ -118,8 +120,8 @@ fn plugin_cache(
     report: &Report,
 ) -> Option<PluginCache> {
     let directory = document.directory.given()?;
-    let own = document.secret.value().map(|secret| secret.0);
-    let Some(secret) = own.or_else(|| secrets?.fingerprint.clone()) else {
+    let own_secret = document.secret.value().map(|secret| secret.0);
+    let Some(secret) = own_secret.or_else(|| secrets?.fingerprint.clone()) else {
         if secrets.is_some() {
             report.problem(
                 &directory.place,

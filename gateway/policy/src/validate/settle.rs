@@ -1,4 +1,5 @@
-//! Validates the `settle` table of a route.
+//! Validates the `settle` table of a route. It lists the upstream statuses whose response is stored, those that
+//! release the key for a retry, and those that leave the outcome unknown.
 
 use oncegate_config::reader::{At, Report};
 use oncegate_core::{OnUnknown, may_release};

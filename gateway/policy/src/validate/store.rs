@@ -1,4 +1,4 @@
-//! Validates `[store]`, `[sealing]` and `[sealing_keys]`.
+//! Validates `[store]`, `[sealing]` and `[sealing_keys]`. Sealing is the encryption of stored records.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,6 +26,7 @@ pub(crate) fn store(document: StoreDocument, report: &Report) -> StoreSettings {
         StoreAddress::Embedded(_) => "embedded",
         StoreAddress::Postgres(_) => "postgres",
     };
+    // Reports a field that is set although it does not apply to this kind of store.
     let misplaced = |place: Option<&Place>, fits: bool, kind: &str| {
         if let Some(place) = place.filter(|_| url.is_valid() && !fits) {
             report.problem(place, format!("is for a {kind} store only"));
@@ -81,12 +82,14 @@ pub(crate) fn store(document: StoreDocument, report: &Report) -> StoreSettings {
         allow_volatile: document.allow_volatile.value,
         durable: document.durable.value,
     };
+    // Report the conflicts between the PostgreSQL URL and the other fields.
     if let (StoreAddress::Postgres(address), Some(place)) = (&store.address, url_place) {
         combine(address, &store).1.into_iter().for_each(|rule| report.problem(&place, rule));
     }
     store
 }
 
+/// With `wait_replicas`, checks that `wait_timeout` is at most half of the timeout of a store command.
 fn check_waiting(
     replicas: &WithDefault<usize>,
     timeout: &WithDefault<Duration>,

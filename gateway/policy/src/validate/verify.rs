@@ -1,4 +1,5 @@
-//! Validates `verify`, on its plugin and on the routes that use the plugin.
+//! Validates the setting `verify`, with which the gateway checks the signatures of webhooks. It is checked on
+//! its plugin, and on the routes that use the plugin.
 
 use oncegate_config::error::Place;
 use oncegate_config::reader::{At, Field, Report};

@@ -40,8 +40,9 @@ pub const REPLAY_DROP_DEFAULT: &[&str] = &[
     "x-rate-limit-*",
 ];
 
-/// The request ids of known vendors, as prefix and suffix. Their names cannot be part of a result, as
-/// `x-refund-request-id` can. Edition 2 drops such names too.
+/// The names of the request id headers of known vendors, as prefix and suffix. Replays always omit these. A
+/// general pattern such as `*-request-id` could also match a part of the result, such as `x-refund-request-id`,
+/// so only edition 2 adds such patterns.
 const VENDOR_IDS: &[(&str, &str)] = &[
     ("x-ms-", "request-id"),
     ("x-amz", "request-id"),
@@ -54,7 +55,8 @@ const VENDOR_IDS: &[(&str, &str)] = &[
 /// The words of a name that announce a rate limit, each with the dashes around it.
 const RATE_LIMIT_WORDS: &[&str] = &["-ratelimit-", "-rate-limit-"];
 
-/// After a vendor's name, one of these words must follow too. `x-created-ratelimit-rule` is a result.
+/// If a name has other words before the rate limit word, such as a vendor, one of these must follow it. So
+/// `x-acme-ratelimit-remaining` is a rate limit, but `x-created-ratelimit-rule` is part of the result.
 const RATE_LIMIT_MEASURES: &[&str] = &["limit", "remaining", "reset", "used"];
 
 /// Hop-by-hop and framing headers. The gateway handles them itself, so a policy must not use them
@@ -175,7 +177,8 @@ fn is_vendor_id_or_rate_limit(name: &str) -> bool {
         || name.contains("limit") && is_rate_limit(name)
 }
 
-/// In doubt it is none: an old limit in a replay does less harm than a missing part of the result.
+/// Whether this header reports a rate limit. When in doubt it returns false: an outdated limit in a replay does
+/// less harm than a missing part of the result.
 fn is_rate_limit(name: &str) -> bool {
     let words = format!("-{}-", name.strip_prefix("x-").unwrap_or(name));
     let mut found = RATE_LIMIT_WORDS.iter().filter_map(|word| words.split_once(word));

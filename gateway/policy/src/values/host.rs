@@ -32,6 +32,7 @@ impl Read for Host {
     fn read(node: &Node<'_>) -> Option<Self> {
         parsed(node, "a host such as \"api.example.com\"", |text| {
             let host = normalise_host(text);
+            // Normalising may only change the case or remove a trailing dot. A port is refused.
             let same = host.len() == text.len() || text.strip_suffix('.') == Some(&host);
             match is_host(&host) && same {
                 true => Ok(Self(host.into_owned())),

@@ -6,11 +6,11 @@ use oncegate_config::scalar::parsed;
 
 use crate::values::headers::is_token_byte;
 
-/// The safe methods of RFC 9110. They are never reserved.
+/// The safe methods of RFC 9110. Their requests are never guarded: no key is reserved for them.
 pub const SAFE_METHODS: &[&str] = &["GET", "HEAD", "OPTIONS", "TRACE"];
 
-/// The other methods that IANA registers as safe. They are reserved only with a key that the client
-/// sent, or on a route that lists them.
+/// The other methods that IANA registers as safe. Their requests are guarded only if the client sent a key, or
+/// if the route lists the method.
 pub const OTHER_SAFE_METHODS: &[&str] = &["PRI", "PROPFIND", "QUERY", "REPORT", "SEARCH"];
 
 /// A method name in upper case.

@@ -1,4 +1,5 @@
-//! XML in the template of a problem: escapes values, and checks the template.
+//! XML templates for the gateway's error responses: escapes the values of placeholders, and checks that a
+//! template is well-formed.
 //!
 //! The check accepts a subset of XML: a declaration, elements, attributes, text and references.
 //! Comments, CDATA sections and document types are refused, because escaping does not work in them.
@@ -6,7 +7,8 @@
 //! quick-xml would replace little of this. It checks no names, characters or references, and accepts
 //! `<a>`, `<a/><a/>`, and a placeholder as the name of an element.
 
-/// A value that is valid only where escaped text is: in content and in the value of an attribute.
+/// The value with which placeholders are filled for the check. Escaped, it is well-formed only in element
+/// content and in attribute values. So a placeholder in any other position fails the check.
 pub(super) const SAMPLE: &str = "&";
 
 /// Appends text that is safe in content and in the value of an attribute. A character that XML 1.0
@@ -34,11 +36,11 @@ pub(super) fn check(document: &str) -> Result<(), String> {
         },
         None => document,
     };
-    let mut open = Vec::new();
+    let mut open_elements = Vec::new();
     let mut roots = 0;
     loop {
         let (text, tag) = rest.split_at(rest.find('<').unwrap_or(rest.len()));
-        if open.is_empty() && !text.trim_ascii().is_empty() {
+        if open_elements.is_empty() && !text.trim_ascii().is_empty() {
             return Err("there is text outside of the root element".to_owned());
         }
         check_text(text)?;
@@ -46,20 +48,20 @@ pub(super) fn check(document: &str) -> Result<(), String> {
         let (element, after) = name(tag.strip_prefix('/').unwrap_or(tag))?;
         let malformed = || format!("a tag of `{element}` is malformed");
         if tag.starts_with('/') {
-            if open.pop() != Some(element) {
+            if open_elements.pop() != Some(element) {
                 return Err(format!("`</{element}>` does not match the open element"));
             }
             rest = after.trim_ascii_start().strip_prefix('>').ok_or_else(malformed)?;
             continue;
         }
-        roots += usize::from(open.is_empty());
+        roots += usize::from(open_elements.is_empty());
         let end = skip_attributes(after).ok_or_else(malformed)?;
         if !end.starts_with("/>") {
-            open.push(element);
+            open_elements.push(element);
         }
         rest = end.strip_prefix("/>").or(end.strip_prefix('>')).ok_or_else(malformed)?;
     }
-    match (open.last(), roots) {
+    match (open_elements.last(), roots) {
         (Some(element), _) => Err(format!("`<{element}>` is not closed")),
         (None, 1) => Ok(()),
         (None, _) => Err("there must be exactly one root element".to_owned()),

@@ -1,4 +1,5 @@
-//! The text of each value in a profile. It looks like `Debug` output, because releases up to 0.4.0 store that.
+//! Converts the values of settings to text for a *profile*: the list of settings that gateways on one store
+//! compare with each other. The text looks like `Debug` output, because releases up to 0.4.0 store that.
 //!
 //! **The quoted names are a stored format.** They stay when a type, a variant or a field is renamed.
 
@@ -33,10 +34,13 @@ use crate::values::json::JsonPointer;
 
 /// A value that gateways compare.
 pub trait ProfileText {
-    /// The same in every release. Free text is in quotes, and may hold a secret.
+    /// The value as text, which must be the same in every release. Strings are in quotes, and may hold a
+    /// secret.
     fn profile_text(&self) -> String;
 }
 
+/// Implements `ProfileText` for structs, as `Name { key: value }`. Each entry pairs a stored name with a Rust
+/// name.
 macro_rules! structs {
     ($($name:literal: $type:ident { $($key:literal: $field:ident),+ $(,)? })+) => {$(
         impl ProfileText for $type {
@@ -48,6 +52,7 @@ macro_rules! structs {
     )+};
 }
 
+/// Implements `ProfileText` for enums, as `Name`, `Name(value)` or `Name { key: value }`.
 macro_rules! enums {
     ($($type:ident {
         $($name:literal: $variant:ident $(($value:ident))? $({ $($key:literal: $field:ident),+ })?),+ $(,)?
@@ -66,7 +71,8 @@ macro_rules! enums {
     )+};
 }
 
-/// Plain values, as their libraries write them. The server's test of the profile notices a change there.
+/// Implements `ProfileText` with the type's own `Debug` output. If a library changes that output, the server's
+/// test of the profile fails.
 macro_rules! plain {
     ($($type:ty),+) => {$(
         impl ProfileText for $type {
@@ -80,7 +86,7 @@ macro_rules! plain {
 plain!(bool, u16, u32, usize, [u8; 32], &str, String, Duration);
 plain!(HeaderName, HeaderValue, HeaderMap, serde_json::Value);
 
-/// One entry has the text that 0.5.0 stores.
+/// The entries are joined without brackets, so that a single entry has the text that release 0.5.0 stores.
 impl ProfileText for ScopeFallback {
     fn profile_text(&self) -> String {
         self.sources.iter().map(ProfileText::profile_text).collect::<Vec<_>>().join(", ")
@@ -172,7 +178,7 @@ impl ProfileText for RpcStatus {
     }
 }
 
-/// A JSON field has the empty text. Gateways compare it in the key rule of each route that uses it.
+/// A JSON pointer is left out here, because gateways compare it in the key rule of each route that uses it.
 impl ProfileText for PrincipalSource {
     fn profile_text(&self) -> String {
         match self {
