@@ -1,7 +1,8 @@
 //! Reads libpq's connection strings: URLs, and `key=value` pairs.
 //!
-//! The driver knows only some of libpq's parameters. This module keeps those about hosts, TLS and
-//! passwords, and hands it the rest. No error repeats a value, because it may be a password.
+//! The driver, `tokio-postgres`, knows only some of libpq's parameters. This module handles those about hosts,
+//! TLS and passwords itself, and passes the rest to the driver. No error repeats a value, because it may be a
+//! password.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -20,7 +21,7 @@ const DEFAULT_HOST: &str = "/var/run/postgresql";
 const WANTED: &str = "must be a URL such as \"postgres://events@127.0.0.1:5432/shop\", or pairs \
                       such as \"host=127.0.0.1 dbname=shop user=events\"";
 
-/// Parameters that change nothing for these programs.
+/// Parameters of libpq that are accepted and ignored, because they change nothing for Oncegate.
 const IGNORED: [&str; 6] =
     ["client_encoding", "sslcompression", "krbsrvname", "gsslib", "gssdelegation", "sslcertmode"];
 
@@ -68,7 +69,9 @@ pub struct TlsParameters {
     pub(crate) crl_file: Option<PathBuf>,
     pub(crate) certificate_file: Option<PathBuf>,
     pub(crate) key_file: Option<PathBuf>,
+    /// `sslsni`: whether the host name is sent in the TLS handshake.
     pub(crate) sends_name: bool,
+    /// Whether `ssl_min_protocol_version` is `TLSv1.3`.
     pub(crate) needs_tls13: bool,
 }
 
@@ -113,7 +116,8 @@ impl Parameters {
 }
 
 impl ConnectionString {
-    /// The error is the rule that the text breaks.
+    /// Parses a URL or `key=value` pairs. The error is a message for the operator, such as "must have ports
+    /// from 1 to 65535".
     pub fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim();
         let url = text.strip_prefix("postgres://").or_else(|| text.strip_prefix("postgresql://"));
@@ -129,7 +133,8 @@ impl ConnectionString {
     }
 }
 
-/// As `database.url` of `oncegate-events`.
+/// Reads the setting `database.url` of `oncegate-events`. It may contain a password only if it comes from an
+/// environment variable.
 impl Read for ConnectionString {
     fn read(node: &Node<'_>) -> Option<Self> {
         match Self::parse(node.value.as_str().unwrap_or_default()) {
@@ -148,7 +153,7 @@ impl Read for ConnectionString {
 /// Reads what follows the scheme of a URL.
 fn url_parameters(mut rest: &str) -> Option<Parameters> {
     let mut parameters = Parameters::default();
-    // An `@` in the query, as in `/shop?user=a@b`, ends no login.
+    // `user:password` ends at an `@`, unless that `@` is in the query, as in `/shop?user=a@b`.
     let is_query = |login: &str| {
         let before_query = login.split_once('?').filter(|(_, query)| query.contains('='));
         before_query.is_some_and(|(before, _)| before.contains('/'))
@@ -183,7 +188,8 @@ fn url_parameters(mut rest: &str) -> Option<Parameters> {
     let mut lists = BTreeMap::<&str, Vec<&str>>::new();
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
         match pair.split_once('=')? {
-            // Unlike libpq, the driver and SQLAlchemy take a repeated one as a further server.
+            // A repeated `host`, `hostaddr` or `port` adds a server. The driver and SQLAlchemy read it that
+            // way, although libpq does not.
             (key @ ("host" | "hostaddr" | "port"), value) => {
                 lists.entry(key).or_default().push(value)
             }
@@ -256,6 +262,7 @@ fn servers(parameters: &mut Parameters) -> Result<Vec<Server>, String> {
 fn tls(parameters: &mut Parameters) -> Result<TlsParameters, String> {
     let ca = parameters.take("sslrootcert");
     let is_system = ca.as_deref() == Some("system");
+    // `|` instead of `||`, so that both parameters are removed.
     let is_required = parameters.take("ssl").is_some_and(|value| value == "true")
         | parameters.take("requiressl").is_some_and(|value| value == "1");
     let mode = match parameters.take("sslmode").as_deref() {

@@ -1,4 +1,5 @@
-//! A connection string, combined with the settings that stand beside it.
+//! Combines a PostgreSQL connection string with the separate settings of its section, such as `password_file`
+//! and `ca_file`, and decides how the server's certificate is checked.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -29,7 +30,7 @@ pub struct DatabaseFields {
     pub password: Option<Secret<String>>,
     /// Replaces every other password.
     pub password_file: Option<PathBuf>,
-    /// Counts unless the connection string has `sslrootcert`.
+    /// The CA certificates. `sslrootcert` in the connection string takes precedence.
     pub ca_file: Option<PathBuf>,
     /// Whether `sslmode=require` checks the server's certificate.
     pub checks_certificate: bool,
@@ -40,9 +41,9 @@ pub struct DatabaseFields {
 /// A database and how to log in.
 #[derive(Clone, Debug)]
 pub struct Database {
-    /// With the values of `password` and `ca_file`.
+    /// The connection string, with the settings `password` and `ca_file` merged into it.
     pub connection: ConnectionString,
-    /// For one attempt to log in, and for one statement.
+    /// The timeout of one attempt to log in, and of one statement.
     pub timeout: Duration,
     pub(crate) section: &'static str,
     pub(crate) password_file: Option<PathBuf>,
@@ -50,7 +51,8 @@ pub struct Database {
 }
 
 impl Database {
-    /// Also returns the rules that the connection string breaks in this combination.
+    /// Combines the two. Also returns an error message for each conflict, worded as a rule for the connection
+    /// string.
     pub fn new(
         mut connection: ConnectionString,
         fields: DatabaseFields,
@@ -73,17 +75,17 @@ impl Database {
             TlsMode::VerifyCa => Verification::Chain,
             TlsMode::Require | TlsMode::VerifyFull => Verification::ChainAndName,
         };
-        let mut broken = Vec::new();
+        let mut errors = Vec::new();
         if !checks_certificate && verification != Verification::Nothing {
-            broken.push("must have `sslmode=require` for `check_certificate = false`");
+            errors.push("must have `sslmode=require` for `check_certificate = false`");
         }
         if verification == Verification::Chain && tls.ca_file.is_none() {
-            broken.push("needs `sslrootcert` or `ca_file` for `sslmode=verify-ca`");
+            errors.push("needs `sslrootcert` or `ca_file` for `sslmode=verify-ca`");
         }
         if tls.key_file.is_some() && tls.certificate_file.is_none() {
-            broken.push("needs `sslcert` for its `sslkey`");
+            errors.push("needs `sslcert` for its `sslkey`");
         }
-        (Self { connection, timeout, section, password_file, verification }, broken)
+        (Self { connection, timeout, section, password_file, verification }, errors)
     }
 
     /// A warning if a CA is named that checks nothing.

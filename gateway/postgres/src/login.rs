@@ -22,7 +22,7 @@ pub struct Opened {
     pub client: Client,
     /// Ends the connection without waiting for the server.
     pub task: AbortHandle,
-    /// Is set before the statement that drew the warning returns.
+    /// The server's latest warning. It is set before the statement that caused it returns.
     pub warning: LastWarning,
 }
 
@@ -83,6 +83,7 @@ pub fn describe(error: tokio_postgres::Error) -> String {
         return format!("{:#}", anyhow::Error::new(error));
     };
     let mut message = refusal.message();
+    // SQLSTATE class 22 is "data exception". Its messages quote the value, after a colon or in quotes.
     if refusal.code().code().starts_with("22") {
         message = message.split([':', '"']).next().unwrap_or_default().trim_end();
     }
@@ -91,8 +92,9 @@ pub fn describe(error: tokio_postgres::Error) -> String {
 
 /// How long one attempt to log in may take. `connect_timeout` can only shorten it.
 fn patience(database: &Database) -> Duration {
-    let own = database.connection.driver.get_connect_timeout();
-    own.map_or(database.timeout, |own| database.timeout.min(*own))
+    let connect_timeout = database.connection.driver.get_connect_timeout();
+    connect_timeout
+        .map_or(database.timeout, |connect_timeout| database.timeout.min(*connect_timeout))
 }
 
 async fn log_in<T>(config: &Config, tls: T) -> Result<Opened, tokio_postgres::Error>

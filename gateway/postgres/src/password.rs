@@ -52,7 +52,8 @@ fn look_up(file: &str, wanted: [&str; 4]) -> Option<String> {
                 _ => fields.last_mut()?.push(character),
             }
         }
-        let matches = fields.iter().zip(wanted).all(|(own, wanted)| own == "*" || own == wanted);
+        let matches =
+            fields.iter().zip(wanted).all(|(field, wanted)| field == "*" || field == wanted);
         fields.into_iter().nth(wanted.len()).filter(|_| matches)
     })
 }

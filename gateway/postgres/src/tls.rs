@@ -1,7 +1,8 @@
 //! TLS towards PostgreSQL: client certificates, and the server certificates that libpq accepts.
 //!
-//! Beyond the rules of the web, libpq accepts a self-signed certificate that is marked as a CA, and
-//! a host in the common name of a certificate without alternative names.
+//! libpq accepts two things that the Web PKI rules of rustls refuse: a self-signed server certificate that is
+//! marked as a CA, and a host name in the common name of a certificate without alternative names. The verifier
+//! here accepts them too.
 
 use std::sync::Arc;
 
@@ -136,11 +137,12 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let Some(chain) = &self.chain else { return Ok(ServerCertVerified::assertion()) };
-        let named = if self.trusted.iter().any(|trusted| trusted.as_ref() == shown.as_ref()) {
+        // A certificate that is itself in the CA file needs no chain. Only its dates and its name are checked.
+        let name_check = if self.trusted.iter().any(|trusted| trusted.as_ref() == shown.as_ref()) {
             check_validity(shown, now)?;
             ParsedCertificate::try_from(shown).and_then(|parsed| verify_server_name(&parsed, host))
         } else {
-            // It checks the name last, so this error means that the chain is valid.
+            // rustls checks the name last, so an error about the name means that the chain is valid.
             match chain.verify_server_cert(shown, intermediates, host, ocsp, now) {
                 Err(
                     error @ Error::InvalidCertificate(
@@ -151,7 +153,7 @@ impl ServerCertVerifier for Verifier {
                 verified => return verified,
             }
         };
-        match named {
+        match name_check {
             Err(error) if self.checks_name && !has_common_name(shown, host) => Err(error),
             Ok(()) | Err(_) => Ok(ServerCertVerified::assertion()),
         }

@@ -1,4 +1,5 @@
-//! Reads the address of a component: `oci://REGISTRY/REPOSITORY@sha256:DIGEST`, or a URL.
+//! Parses the address from which a plugin's WebAssembly component is downloaded:
+//! `oci://REGISTRY/REPOSITORY@sha256:DIGEST`, or a URL.
 
 use std::fmt;
 use std::str::FromStr;

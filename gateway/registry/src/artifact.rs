@@ -1,4 +1,5 @@
-//! The CNCF's Wasm OCI artifact layout: a manifest, a configuration, and one layer with the component.
+//! How a plugin is packaged in an OCI registry. It follows the CNCF's Wasm OCI artifact layout: a manifest, a
+//! configuration, and one layer with the WebAssembly component.
 
 use bytes::Bytes;
 use serde_json::json;

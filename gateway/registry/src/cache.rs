@@ -17,7 +17,8 @@ use crate::digest::Digest;
 const ENTRY: &str = "sha256-";
 const DRAFT: &str = ".download-";
 
-/// An older draft was left by a process that died.
+/// A *draft* is the temporary file of a write in progress. One that is older than this was left by a process
+/// that died.
 const DRAFT_AGE_MAX: Duration = Duration::from_secs(3600);
 
 /// A cache directory. It is created by the first write.
@@ -98,12 +99,13 @@ impl Cache {
             let Some(metadata) = entry.metadata().ok().filter(fs::Metadata::is_file) else {
                 continue;
             };
-            let used = metadata.modified().unwrap_or(SystemTime::UNIX_EPOCH);
+            let last_used = metadata.modified().unwrap_or(SystemTime::UNIX_EPOCH);
             let name = entry.file_name().to_string_lossy().into_owned();
             let digits = name.strip_prefix(ENTRY).unwrap_or_default();
             if Digest::parse(&format!("sha256:{digits}")).is_some() {
-                entries.push((used, metadata.len(), entry.path()));
-            } else if name.starts_with(DRAFT) && used.elapsed().is_ok_and(|age| age > DRAFT_AGE_MAX)
+                entries.push((last_used, metadata.len(), entry.path()));
+            } else if name.starts_with(DRAFT)
+                && last_used.elapsed().is_ok_and(|age| age > DRAFT_AGE_MAX)
             {
                 drop(fs::remove_file(entry.path()));
             }

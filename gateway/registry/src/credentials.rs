@@ -19,7 +19,7 @@ use crate::error::{Error, blocking, quoted};
 /// The limit of the file, and of a helper's output.
 const BYTES_MAX: u64 = 4 << 20;
 
-/// The name under which `docker login` files Docker Hub.
+/// The name under which `docker login` stores the credentials for Docker Hub.
 const DOCKER_HUB_LOGIN: &str = "https://index.docker.io/v1/";
 
 /// A helper gives this user name with an identity token.
@@ -38,8 +38,8 @@ pub(crate) enum Credentials {
     RegistryToken(String),
 }
 
-/// `config.json` in `DOCKER_CONFIG` or `~/.docker`. A Kubernetes pull secret that is mounted there has
-/// the other name.
+/// Finds `config.json` in `DOCKER_CONFIG` or `~/.docker`. A Kubernetes pull secret that is mounted there is
+/// named `.dockerconfigjson`. `DOCKER_CONFIG` may also be the file itself.
 fn config_file() -> Option<PathBuf> {
     let variable =
         |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
@@ -73,7 +73,8 @@ pub(crate) async fn find(server: &str, path: &str) -> Result<Option<Credentials>
     }
 }
 
-/// The most specific member for a server. A name may be a URL, and may end with a part of the path.
+/// The most specific entry of `auths` or `credHelpers` for this server and path. The name of an entry may be a
+/// URL, and may end with a prefix of the path, as in `ghcr.io/acme`.
 fn entry<'a>(members: &'a Value, server: &str, path: &str) -> Option<&'a Value> {
     let canonical = |server: &str| {
         let server = server.strip_suffix(":443").unwrap_or(server).to_ascii_lowercase();
@@ -97,7 +98,7 @@ fn text(object: &Value, name: &str) -> Option<String> {
     object[name].as_str().filter(|text| !text.is_empty()).map(str::to_owned)
 }
 
-/// Reads a member of `auths`.
+/// Reads the credentials that are written in an entry of `auths`.
 fn written(entry: &Value) -> Result<Option<Credentials>, &'static str> {
     if let Some(token) = text(entry, "registrytoken") {
         return Ok(Some(Credentials::RegistryToken(token)));

@@ -1,4 +1,4 @@
-//! What plugins need of the manifests in the OCI image specification. Other members are ignored.
+//! The parts of OCI image manifests that are needed to download and publish plugins. Other fields are ignored.
 //!
 //! Keep the order of the fields: it decides a manifest's digest, by which policies name a plugin.
 

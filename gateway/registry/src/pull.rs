@@ -1,4 +1,5 @@
-//! Gets a component by its digest: from the disk cache, from an earlier download, or from its server.
+//! Gets a plugin's WebAssembly component by its digest: from the disk cache, from an earlier download that is
+//! still in memory, or from its server.
 
 use std::time::Duration;
 
@@ -17,7 +18,8 @@ use crate::session::{Access, Session};
 /// The size up to which the distribution specification asks clients to accept manifests.
 const MANIFEST_BYTES_MAX: usize = 4 << 20;
 
-/// How long the refusal of a tag waits for the tag's digest.
+/// An address with only a tag is refused, and the error suggests the tag's digest. This is the timeout for
+/// looking that digest up.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Indexes are accepted too, so that the error can say what the digest names.
@@ -85,7 +87,8 @@ impl Downloader {
         Ok(download)
     }
 
-    /// Brings the cache within its limit. Call it while all needed downloads exist.
+    /// Shrinks the cache to its size limit. Call it while all needed `Download` values are alive, because they
+    /// protect their files from eviction.
     pub async fn evict(&self) {
         if let Some(cache) = self.cache.clone() {
             drop(blocking(move || cache.evict()).await);
@@ -178,7 +181,8 @@ impl Pull<'_> {
         let cache = self.downloader.cache.clone();
         let bytes_max = source.bytes_max;
         if let Some((bytes, in_use)) = blocking(move || cache?.read(digest, bytes_max)).await? {
-            // Two generations share one copy in memory.
+            // Prefer the bytes of an earlier download, so that the policies before and after a reload share one
+            // copy in memory.
             return Ok(Blob { digest, bytes: known.unwrap_or(bytes), _in_use: Some(in_use) });
         }
         let bytes = match known {
@@ -211,7 +215,8 @@ impl Pull<'_> {
     }
 }
 
-/// A cache that cannot be written fails no download.
+/// Writes a download to the cache. If that is not possible, it only logs a warning: the download still
+/// succeeds.
 fn keep(cache: Option<&Cache>, digest: Digest, bytes: &[u8]) -> Option<InUse> {
     let error = match cache.map(|cache| (cache.write(digest, bytes), cache.directory())) {
         Some((Ok(in_use), _)) => return Some(in_use),
@@ -222,7 +227,7 @@ fn keep(cache: Option<&Cache>, digest: Digest, bytes: &[u8]) -> Option<InUse> {
     None
 }
 
-/// The error for a reference without a digest, with the line to write.
+/// The error for a reference without a digest. It shows the line that the operator should write instead.
 async fn refuse_tag(reference: &Reference, options: &Options) -> Error {
     let tag = reference.tag.as_deref().unwrap_or("latest");
     let resolving = async {

@@ -1,4 +1,4 @@
-//! Publishes a component in a registry.
+//! Publishes a plugin's WebAssembly component in an OCI registry, for `oncegate plugin push`.
 
 use bytes::Bytes;
 use reqwest::{Method, StatusCode, Url};
@@ -74,7 +74,7 @@ impl Upload {
         Ok(Self { session, root, uploads, manifest })
     }
 
-    /// In one piece, because registries disagree on the sizes of chunks.
+    /// Uploads a blob in one piece, because registries disagree on the sizes of chunks.
     async fn blob(&mut self, bytes: Bytes) -> Result<(), Error> {
         let start =
             Outgoing::write(Method::POST, self.uploads.clone(), BLOB_MEDIA_TYPE, Bytes::new());

@@ -15,7 +15,7 @@ use crate::transport::{Login, Outgoing, Transport, body, server};
 const TOKEN_RESPONSE_BYTES_MAX: usize = 1 << 20;
 const ERROR_RESPONSE_BYTES_MAX: usize = 64 << 10;
 
-/// What a session asks for.
+/// What a session needs access to.
 pub(crate) struct Access {
     /// The repository, or the path of a URL. It selects the credentials.
     pub(crate) path: String,
@@ -27,7 +27,8 @@ pub(crate) struct Session {
     transport: Transport,
     access: Access,
     login: Login,
-    /// `None` until the server asks for a login.
+    /// Whether credentials were found for the server, for error messages. `None` until the server asks for a
+    /// login.
     has_credentials: Option<bool>,
     timeout: Duration,
     deadline: Instant,
@@ -61,8 +62,11 @@ impl Session {
         timeout_at(deadline, getting).await.map_err(|_| timed_out(timeout))?
     }
 
-    /// Sends a request, which must get the status `expected`. It logs in if `home` asks for that: a
-    /// registry may challenge only writes, and a token may expire during a slow upload.
+    /// Sends a request, and fails unless the response has the status `expected`. `home` is a URL of the only
+    /// origin that may get credentials.
+    ///
+    /// If that origin responds with 401, this logs in and sends the request again. That can happen at any
+    /// request: a registry may challenge only writes, and a token may expire during a slow upload.
     pub(crate) async fn send(
         &mut self,
         outgoing: &Outgoing<'_>,
@@ -140,7 +144,8 @@ impl Session {
     }
 }
 
-/// `has_credentials` is `None` if none were looked up for the server that has answered.
+/// Returns the response if it has the expected status, and otherwise an error with advice. `has_credentials` is
+/// `None` if no credentials were looked up for the server that has responded.
 async fn require(
     response: Response,
     expected: StatusCode,
@@ -164,7 +169,8 @@ async fn require(
     })
 }
 
-/// Repeats only the error code of the body: the rest may echo the request's credentials.
+/// The error for an unexpected status. It quotes only the error code of the body, because the rest may echo the
+/// request's credentials.
 fn refusal(server: &str, status: StatusCode, body: &[u8], has_credentials: Option<bool>) -> Error {
     let body: Value = serde_json::from_slice(body).unwrap_or_default();
     let is_code = |code: &&str| code.bytes().all(|byte| byte.is_ascii_uppercase() || byte == b'_');

@@ -1,5 +1,5 @@
-//! HTTP requests with the rules of every download and upload: TLS unless a server is listed, credentials for one
-//! origin only, and a size limit for each response.
+//! The HTTP client for all downloads and uploads of plugins. It enforces three rules: TLS is required unless a
+//! server is listed in `plain_http`, credentials go to one origin only, and each response has a size limit.
 
 use std::time::Duration;
 
@@ -142,7 +142,8 @@ impl Transport {
     }
 }
 
-/// An upload goes without TLS only if its registry is reached so. That may name another server for it.
+/// A registry may direct an upload to another server. That upload may go without TLS only if the registry
+/// itself is reached without TLS.
 fn check_upload_scheme(url: &Url, registry: &Url) -> Result<(), Error> {
     if url.scheme() == "https" || url.scheme() == registry.scheme() {
         return Ok(());
