@@ -105,15 +105,16 @@ async fn ready(
     readiness(not_ready(&gateway), &access, &headers)
 }
 
-/// Ignores a shared store. Its outage would take all gateways out of a load balancer at once, and
-/// with them the routes and replays that still work.
+/// `GET /readyz/local`: like `/readyz`, but it ignores the state of a shared store. An outage of that store
+/// would otherwise take all gateways out of a load balancer at once, and with them the routes and replays that
+/// still work.
 async fn locally_ready(
     State(gateway): State<Arc<Gateway>>,
     Extension(access): Extension<Arc<AccessControl>>,
     headers: HeaderMap,
 ) -> Response {
-    let is_local = gateway.is_draining() || !gateway.fleet.handle.is_store_shared;
-    readiness(not_ready(&gateway).filter(|_| is_local), &access, &headers)
+    let has_local_cause = gateway.is_draining() || !gateway.fleet.handle.is_store_shared;
+    readiness(not_ready(&gateway).filter(|_| has_local_cause), &access, &headers)
 }
 
 /// Needs no token, but only an authorised caller gets the reason.
@@ -126,6 +127,7 @@ fn readiness(not_ready: Option<String>, access: &AccessControl, headers: &Header
     (StatusCode::SERVICE_UNAVAILABLE, text).into_response()
 }
 
+/// The reason why the gateway is not ready, or `None` if it is ready.
 fn not_ready(gateway: &Gateway) -> Option<String> {
     if gateway.is_draining() {
         return Some("draining".to_owned());

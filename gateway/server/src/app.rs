@@ -71,7 +71,9 @@ pub struct App {
     stop: CancellationToken,
     /// Separate from `stop`: the admin listener stays up during the drain, and reports it.
     stop_admin: CancellationToken,
+    /// The task of the client listener.
     clients: tokio::task::JoinHandle<()>,
+    /// The task of the admin listener.
     operators: tokio::task::JoinHandle<()>,
     signals: Signals,
 }
@@ -230,7 +232,8 @@ fn check_take_over(gateway: &Gateway, address: SocketAddr) -> anyhow::Result<()>
     Ok(())
 }
 
-/// Drops the requests that still run at the drain deadline. Their permits record the reason.
+/// Aborts the requests that still run at the drain deadline. As each one is dropped, its reservation is
+/// released or marked unknown, with the reason.
 async fn abort_requests(gateway: &Gateway, clients: &mut tokio::task::JoinHandle<()>) {
     tracing::warn!(
         "drain deadline reached; requests that still run are released or marked unknown"
@@ -268,7 +271,7 @@ fn client_listener(
     }
 }
 
-/// The token of the admin API. One from a file follows that file.
+/// The token of the admin API. If it comes from a file, it is replaced whenever that file changes.
 fn admin_token(
     settings: &Settings,
     files: &CredentialFiles,
@@ -312,7 +315,8 @@ pub fn announce(app: &App) -> std::io::Result<()> {
     let scheme = if app.secure { "https" } else { "http" };
     writeln!(out, "listening on {scheme}://{}", app.address)?;
     writeln!(out, "admin on http://{}", app.admin_address)?;
-    // With an access log, a program reads the lines that follow. The log has the notice too.
+    // With an access log, standard output is read by a program, so the notice is left out. The process log has
+    // it too.
     if app.has_new_store && app.settings.listener.access_log == AccessLogFormat::Off {
         writeln!(out, "NEW STORE at {}\n{NEW_STORE}.", app.gateway.store_place)?;
     }

@@ -1,4 +1,5 @@
-//! Formats, the gateway's own answers, and small tools.
+//! The basic modules of the server, which its other parts share: HTTP and stream formats, the gateway's own
+//! error responses, clocks, threads and other small tools.
 
 pub(crate) mod blocking_pool;
 pub(crate) mod call_result;

@@ -18,8 +18,9 @@ use sha2::{Digest, Sha256};
 use super::rejection::Rejection;
 use crate::exchange::gateway::Gateway;
 
-/// Burst and rate of wrong tokens. Beyond them the answer is 429, and nothing is logged. The right
-/// token always passes, so nobody can lock an operator out. A token of 16 bytes cannot be guessed.
+/// The rate limit for calls with a wrong or missing token: its burst, and its rate. Beyond the limit the
+/// response is 429, and nothing is logged. The right token always passes, so nobody can lock an operator out.
+/// The limit need not stop guessing: a token of 16 bytes cannot be guessed.
 const WRONG_BURST: f64 = 10.0;
 const WRONG_PER_SECOND: f64 = 1.0;
 
@@ -45,6 +46,8 @@ fn digest(token: &str) -> [u8; 32] {
 pub(super) struct AccessControl {
     gateway: Arc<Gateway>,
     token: Option<Token>,
+    /// The token bucket of that rate limit: how many more calls with a wrong token get 401, and when that was
+    /// computed.
     allowance: Mutex<(f64, Instant)>,
 }
 
@@ -100,11 +103,13 @@ impl AccessControl {
         let host = text(headers, &header::HOST).unwrap_or_default();
         let is_rebound = self.token.is_none() && !is_address(host);
         let origin = headers.get(header::ORIGIN).map(HeaderValue::as_bytes);
-        let own = |origin: &[u8]| {
-            let at = |scheme: &str| origin.strip_prefix(scheme.as_bytes()) == Some(host.as_bytes());
-            at("http://") || at("https://")
+        let is_own_origin = |origin: &[u8]| {
+            let has_scheme =
+                |scheme: &str| origin.strip_prefix(scheme.as_bytes()) == Some(host.as_bytes());
+            has_scheme("http://") || has_scheme("https://")
         };
-        is_rebound || (method == Method::POST && origin.is_some_and(|origin| !own(origin)))
+        is_rebound
+            || (method == Method::POST && origin.is_some_and(|origin| !is_own_origin(origin)))
     }
 }
 

@@ -1,5 +1,5 @@
-//! `GET /activity?minutes=N`: this gateway's outcomes and latencies over time, and the last minute by
-//! operation and endpoint. It reads only memory, so it also answers while the store is away.
+//! `GET /activity?minutes=N`: this gateway's outcomes and latencies over time, and those of the last minute by
+//! operation and upstream endpoint. It reads only memory, so it also responds while the store is unavailable.
 
 mod samples;
 

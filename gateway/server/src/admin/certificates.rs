@@ -10,8 +10,9 @@ use crate::base::clock;
 use crate::exchange::gateway::Gateway;
 use crate::telemetry::metrics::certificates::CertificateGauges;
 
-/// A certificate expires soon in the last sixth of its life, and at the earliest two weeks before its end. ACME
-/// clients renew with a third left, so that holds for certificates of six days too. The alert has the same rule.
+/// A certificate counts as "expires soon" in the last sixth of its validity, but for at most two weeks. ACME
+/// clients renew when a third is left, so this also suits certificates that last only six days. The alert uses
+/// the same rule.
 const SOON_SHARE: u32 = 6;
 const SOON_MAX: std::time::Duration = std::time::Duration::from_secs(14 * 24 * 3_600);
 
@@ -37,11 +38,15 @@ pub(super) fn gauges(gateway: &Gateway) -> Vec<CertificateGauges> {
     gateway.certificates().iter().map(gauges).collect()
 }
 
-pub(super) fn state_of((first, last): (SystemTime, SystemTime), now: SystemTime) -> State {
-    let soon = (last.duration_since(first).unwrap_or_default() / SOON_SHARE).min(SOON_MAX);
-    match last.duration_since(now) {
+pub(super) fn state_of(
+    (not_before, not_after): (SystemTime, SystemTime),
+    now: SystemTime,
+) -> State {
+    let soon =
+        (not_after.duration_since(not_before).unwrap_or_default() / SOON_SHARE).min(SOON_MAX);
+    match not_after.duration_since(now) {
         Err(_) => State::Expired,
-        Ok(_) if now < first => State::NotYetValid,
+        Ok(_) if now < not_before => State::NotYetValid,
         Ok(left) if left < soon => State::ExpiresSoon,
         Ok(_) => State::Valid,
     }

@@ -1,8 +1,11 @@
-//! `POST /keys/erase`: removes stored answers and kept keys, while their operations stay done.
+//! `POST /keys/erase`: removes stored responses and raw keys (those of `keep_key`) from records, for example
+//! all of one caller. The records remain, so a retry still does not run again.
 //!
-//! Each call handles one page of a scan. Without `apply` it only counts. A record is in the audit log
-//! before it is erased. The caller's credential is hashed, and written nowhere. A record whose answer
-//! may still come gets a note for its owner: see [`crate::records::intervention`].
+//! Each call handles one page of a scan of the store. Without `apply` it only counts. A record is in the audit
+//! log before it is erased. The caller's credential is hashed, and written nowhere.
+//!
+//! A response may still arrive late, at the gateway that owns the record. For such a record, a *note* in the
+//! store tells that gateway not to store the response: see [`crate::records::intervention`].
 
 mod selection;
 
@@ -55,18 +58,20 @@ pub(super) async fn erase(
 ) -> Result<SortedJson<ErasePage>, Rejection> {
     let request: EraseRequest = read(&headers, body, REQUEST_BYTES_MAX).await?;
     // In its own task, so that what the audit log announces is tried even if the client leaves.
-    let own = Arc::clone(&gateway);
+    let task_gateway = Arc::clone(&gateway);
     let remote = peer.address;
-    let page = gateway.tasks.spawn(async move { erase_page(&own, request, remote).await });
+    let page = gateway.tasks.spawn(async move { erase_page(&task_gateway, request, remote).await });
     page.await.unwrap_or(Err(Rejection::Store(Certainty::MaybeApplied))).map(SortedJson)
 }
 
+/// Erases or counts the selected records of one page.
 async fn erase_page(
     gateway: &Gateway,
     request: EraseRequest,
     remote: SocketAddr,
 ) -> Result<ErasePage, Rejection> {
     let EraseRequest { whose, operation, apply, by, note, from } = request;
+    // `author` is `None` for a call that only counts.
     let author = apply.then(|| Author { by: by.unwrap_or_default(), note });
     author.as_ref().map(Author::check).transpose()?;
     let generation = gateway.generation.load_full();
@@ -104,6 +109,7 @@ async fn erase_page(
             let notes = stream::iter(notes.collect::<Vec<_>>()).buffered(COMMANDS_AT_ONCE);
             notes.try_collect::<()>().await.map_err(failed)?;
         }
+        // `targets` have something to erase. `repeats` look erased already.
         let mut targets = Vec::new();
         let mut repeats = Vec::new();
         for (identity, record, label) in selected {
@@ -123,7 +129,8 @@ async fn erase_page(
                 repeats.push(target);
             }
         }
-        // An earlier erasure may have reached the primary alone. The store confirms it now, or fails.
+        // Erase `repeats` again, because an earlier erasure may have reached only the primary and not its
+        // replicas. The store confirms it now, or fails.
         let calls: Vec<_> = repeats.iter().map(|target| erase_one(gateway, target)).collect();
         let calls = stream::iter(calls).buffered(COMMANDS_AT_ONCE);
         calls.try_collect::<Vec<bool>>().await.map_err(failed)?;
@@ -151,7 +158,7 @@ fn may_hold_data(record: &Record) -> bool {
     }
 }
 
-/// Whether a record is as an erasure leaves it.
+/// Whether a record may have been erased already: it is in a state that an erasure leaves behind.
 fn may_be_erased(record: &Record) -> bool {
     matches!(
         record.state,
@@ -166,7 +173,8 @@ fn is_running(record: &Record) -> bool {
             if now() < lease_until)
 }
 
-/// Keeps a late answer out of the record. Updates `record`, because one may have come just now.
+/// Leaves a note that keeps a late response out of the record. Then it reads `record` again, because a response
+/// may have been stored just before the note.
 async fn forbid_answer(
     gateway: &Gateway,
     identity: &Identity,
@@ -183,8 +191,9 @@ async fn forbid_answer(
     Ok(())
 }
 
-/// Whether a gateway that has lost the record's lease may be alive, and still wait for the upstream, or
-/// for up to `room_timeout` for memory. If it is of an earlier release, it reads no note.
+/// Whether the record's request may still end, although its lease has expired. Its gateway may be alive, and
+/// still wait for the upstream, or for up to `room_timeout` for memory. A gateway of an earlier release reads
+/// no note, and would store the response.
 fn may_end_late(
     record: &Record,
     operation: Option<&str>,
@@ -227,6 +236,8 @@ impl EraseTarget {
     }
 }
 
+/// Writes the targets to the audit log, and then erases them. Each one that was not erased gets a second line
+/// there.
 async fn audit_and_erase(
     gateway: &Gateway,
     targets: &[EraseTarget],

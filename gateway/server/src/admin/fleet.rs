@@ -43,6 +43,8 @@ pub(super) async fn show(State(gateway): State<Arc<Gateway>>) -> SortedJson<api:
     })
 }
 
+/// Converts seconds since 1970. The value comes from the store, so it is capped at the last time that can be
+/// formatted.
 fn time(seconds: u64) -> api::Time {
     values::time(from_seconds(seconds.min(YEAR_10000 - 1)))
 }

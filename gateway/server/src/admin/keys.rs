@@ -95,7 +95,8 @@ pub(super) async fn list(
     Ok(SortedJson(api::RecordList { state, limit, more, next, total, complete, keys }))
 }
 
-/// The records of entries. One that has just been settled is left out.
+/// Reads the records for entries of the index of unknown outcomes. A record that no longer matches its entry,
+/// for example because it has just been resolved, is left out.
 async fn records_of(
     gateway: &Gateway,
     entries: &[Entry],
@@ -145,12 +146,13 @@ struct ListQuery {
     name: &'static str,
     limit: usize,
     from: Option<String>,
-    /// With it, the list comes from the index of unknown outcomes.
+    /// Set if the query has a filter or an order. The list then comes from the index of unknown outcomes, and
+    /// not from a scan.
     selection: Option<UnknownFilter>,
 }
 
 fn list_query(text: Option<&str>) -> Result<ListQuery, Rejection> {
-    let mut which = (ScanFilter::Unknown, "unknown");
+    let mut state_filter = (ScanFilter::Unknown, "unknown");
     let mut limit = LIST.0;
     let mut from = None;
     let mut parse_from = |value: &str| {
@@ -158,7 +160,7 @@ fn list_query(text: Option<&str>) -> Result<ListQuery, Rejection> {
         Ok(())
     };
     let mut state = |value: &str| {
-        which = match value {
+        state_filter = match value {
             "unknown" => (ScanFilter::Unknown, "unknown"),
             "in-flight" => (ScanFilter::InFlight, "in-flight"),
             "all" => (ScanFilter::All, "all"),
@@ -183,10 +185,16 @@ fn list_query(text: Option<&str>) -> Result<ListQuery, Rejection> {
         ],
     )?;
     let selection = Some(chosen).filter(|chosen| *chosen != UnknownFilter::default());
-    if selection.is_some() && which.0 != ScanFilter::Unknown {
+    if selection.is_some() && state_filter.0 != ScanFilter::Unknown {
         return Err(Rejection::field("state", "must be `unknown` with a filter or an order"));
     }
-    Ok(ListQuery { filter: which.0, name: which.1, limit: limit as usize, from, selection })
+    Ok(ListQuery {
+        filter: state_filter.0,
+        name: state_filter.1,
+        limit: limit as usize,
+        from,
+        selection,
+    })
 }
 
 /// The parser for a parameter that clients may percent-encode, such as a time with its colons.
@@ -322,6 +330,7 @@ fn unquoted(text: &str) -> String {
     key
 }
 
+/// The resolution for an outcome for which the operator supplies no response.
 pub(super) fn without_answer(outcome: RequestedOutcome) -> Resolution {
     match outcome {
         RequestedOutcome::NeverHappened => Resolution::NeverHappened,
@@ -369,6 +378,7 @@ pub(super) async fn forget(
     settle(&gateway, identity, record, Resolution::Forgotten, author, peer.address).await
 }
 
+/// Applies an operator's resolution to a record. The result shows the record as it was before.
 async fn settle(
     gateway: &Arc<Gateway>,
     identity: Identity,
@@ -384,7 +394,7 @@ async fn settle(
     let found = Found::by_operator(found, &record);
     resolution::resolve(&gateway.fleet.handle, identity, record, found, resolver)
         .await
-        .map_err(|not| rejection_of(identity, not))?;
+        .map_err(|failure| rejection_of(identity, failure))?;
     Ok(SortedJson(api::ChangedRecord { identity: identity.to_hex(), outcome, by, before }))
 }
 
@@ -398,8 +408,8 @@ pub(super) fn may_be_unsettled(state: StateName) -> bool {
     }
 }
 
-fn rejection_of(identity: Identity, not: NotResolved) -> Rejection {
-    match not {
+fn rejection_of(identity: Identity, failure: NotResolved) -> Rejection {
+    match failure {
         NotResolved::MovedOn(state) | NotResolved::Doubt(_, state) => Rejection::Settled(state),
         NotResolved::NoRecord => Rejection::NoRecord(identity),
         NotResolved::Store(error) => failed(error),
@@ -467,6 +477,7 @@ fn parse_header(
 ) -> Result<(String, Vec<u8>), &'static str> {
     let name: HeaderName = name.parse().map_err(|_| "must begin with the name of a header")?;
     let value = HeaderValue::from_str(value).map_err(|_| "must end with the value of a header")?;
+    // Run this one header through the gateway's filters, to see whether they remove it.
     let mut alone = HeaderMap::new();
     alone.insert(name.clone(), value.clone());
     oncegate_http::headers::strip_hop_by_hop(&mut alone, None);
@@ -552,6 +563,7 @@ fn shown_record(policy: &PolicySet, identity: &Identity, record: &Record) -> api
 /// The trace id of the executed request.
 fn trace_id_of(record: &Record) -> Option<&str> {
     let RecordState::Completed { answer, .. } = &record.state else { return None };
+    // A `traceparent` is `VERSION-TRACE_ID-PARENT_ID-FLAGS`.
     headers::trace_of(answer)?.split('-').nth(1)
 }
 

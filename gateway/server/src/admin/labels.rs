@@ -1,7 +1,9 @@
-//! `POST /keys/labels`: records with the digests of their keys, for `oncegate keys reconcile`.
+//! `POST /keys/labels`: lists records with their *labels*, which hold a digest of each record's key.
+//! `oncegate keys reconcile` uses it to compare records with an export of the keys that the upstream has
+//! executed.
 //!
-//! The client matches the digests with the upstream's keys, so those never travel. The call scans the
-//! store and does not use the index of unknown outcomes, which may be incomplete. It changes nothing.
+//! The client hashes the upstream's keys and compares the digests, so it never sends those keys. The call scans
+//! the store and does not use the index of unknown outcomes, which may be incomplete. It changes nothing.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -101,7 +103,7 @@ fn parse_digests(texts: &[String]) -> Result<HashSet<KeyDigest>, Rejection> {
     texts.iter().enumerate().map(parse).collect()
 }
 
-/// The error is the rule.
+/// Parses the digest of a key. The error is a message for the operator.
 pub(super) fn parse_digest(text: &str) -> Result<KeyDigest, &'static str> {
     let digest = unhex(text).and_then(|bytes| KeyDigest::try_from(bytes).ok());
     digest.ok_or("must be 32 hexadecimal digits")
@@ -115,7 +117,8 @@ fn labelled_record(
 ) -> api::LabelledRecord {
     let (outcome, since) = outcome_of(record);
     let token = &record.claim.owner;
-    // As for probes: an earlier release may have forwarded another key for a superseded record.
+    // A superseded record is kept only for gateways of an earlier release, which may have forwarded another key
+    // to the upstream. So its key does not count as forwarded. Probes follow the same rule.
     let is_forwarded =
         label.is_some_and(|label| label.is_forwarded) && !owner::is_superseded(token);
     let reason = reason_of(record).filter(|_| outcome == Progress::Unknown);

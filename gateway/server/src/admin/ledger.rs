@@ -1,5 +1,8 @@
-//! `GET /ledger?hours=N&by=hour|day|total` shows executions and savings. `GET /shadow?hours=N` shows
-//! whether shadow routes can be enforced.
+//! Two reports from the *ledger*, the counters that gateways add up in the store for each operation and hour.
+//!
+//! - `GET /ledger?hours=N&by=hour|day|total` shows executions, and what replays have saved.
+//! - `GET /shadow?hours=N` shows whether routes in shadow mode, which only count what a guard would have done,
+//!   can be enforced.
 //!
 //! A month of a thousand operations is hundreds of megabytes, so the ledger is streamed, with one entry
 //! in memory at a time.
@@ -107,7 +110,7 @@ fn hour_start(hour: u64) -> api::Time {
 struct OperationCounts<'a>(BTreeMap<&'a str, u64>);
 
 impl<'a> OperationCounts<'a> {
-    /// Splits a page by operation.
+    /// Splits a page by operation. The counters of a page are named `OPERATION/COUNTER`.
     fn of(page: &'a LedgerPage) -> BTreeMap<&'a str, Self> {
         let mut operations = BTreeMap::<&str, Self>::new();
         for (name, number) in page {
@@ -228,29 +231,32 @@ fn shadow_verdict(operation: &str, mode: &str, counts: &OperationCounts<'_>) -> 
         .map(|outcome| (outcome.as_str(), counts.outcomes(true, &[outcome])))
         .filter(|(_, number)| *number > 0)
         .collect();
+    // The counters `again-KEY-RESPONSE` count repeated requests: by whether the key came from the client or was
+    // derived, and by whether the upstream gave the same response as the first time.
     let again = |name: &str| counts.get(&format!("again-{name}"));
     let same = again("client-same") + again("derived-same");
     let twice = again("client-other");
     let other_derived = again("derived-other");
-    let mut against: Vec<String> = refusals
+    let mut objections: Vec<String> = refusals
         .iter()
         .map(|(outcome, number)| {
             format!("{number} requests would have been refused as `{outcome}`")
         })
         .collect();
     if other_derived > 0 {
-        against.push(format!(
+        objections.push(format!(
             "{other_derived} equal requests without a key of the client got another response than \
              the first: they may be separate operations, which would then not be executed"
         ));
     }
+    // More than 1 % of the requests.
     if not_judged * 100 > requests {
-        against.push(format!("the store or a plugin failed for {not_judged} requests"));
+        objections.push(format!("the store or a plugin failed for {not_judged} requests"));
     }
     let (enforce, because) = if requests < REQUESTS_MIN {
         let few = format!("{requests} requests were seen, and {REQUESTS_MIN} are needed");
-        (api::ShadowVerdict::Wait, [vec![few], against].concat())
-    } else if against.is_empty() {
+        (api::ShadowVerdict::Wait, [vec![few], objections].concat())
+    } else if objections.is_empty() {
         (
             api::ShadowVerdict::Yes,
             vec![
@@ -259,7 +265,7 @@ fn shadow_verdict(operation: &str, mode: &str, counts: &OperationCounts<'_>) -> 
             ],
         )
     } else {
-        (api::ShadowVerdict::No, against)
+        (api::ShadowVerdict::No, objections)
     };
     api::ShadowRoute {
         operation: operation.to_owned(),

@@ -1,4 +1,7 @@
-//! What a route promises now.
+//! The guarantee that a route gives at present: at most once, or exactly once.
+//!
+//! Exactly once needs *receipts*, which the upstream writes in the same transaction as its work. If the
+//! upstream fails to confirm a receipt, the route *falls back* to at most once.
 
 use oncegate_admin_api::internal::Level;
 use oncegate_policy::routes::{Mode, Route};

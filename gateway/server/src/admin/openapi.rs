@@ -31,7 +31,8 @@ pub(super) fn document() -> Value {
     settings.definitions_path = "/components/schemas".into();
     // In a request, an `Option` may be left out. A response has it as null, so there it is required.
     let mut requests = settings.clone().for_deserialize().into_generator();
-    // The defaults of a response only say how the command line reads older gateways.
+    // Response types have defaults only so that the command line can read the responses of older gateways. They
+    // are left out of the schema.
     let without_default = RecursiveTransform(|schema: &mut Schema| drop(schema.remove("default")));
     let mut responses = settings.for_serialize().with_transform(without_default).into_generator();
 

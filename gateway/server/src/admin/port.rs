@@ -21,11 +21,12 @@ use crate::base::problem::refusal_handler;
 
 /// The admin listener of a gateway that is starting. Dropping it closes the port.
 pub(crate) struct AdminPort {
-    /// From when this fires, each response closes its connection, so that Prometheus and others
+    /// Once this token is cancelled, each response closes its connection, so that Prometheus and others
     /// reconnect to the next process.
     pub(crate) closing: CancellationToken,
     stop: CancellationToken,
     stop_on_drop: DropGuard,
+    /// The handler of the whole API. Until it is set, the routes of `starting` respond.
     api: Arc<OnceLock<Box<Handler>>>,
     opened_early: Option<(SocketAddr, AdminSocket)>,
 }
@@ -39,8 +40,9 @@ pub(crate) enum AdminSocket {
 }
 
 impl AdminPort {
-    /// Answers health checks from now on, if the address is free. Otherwise a running gateway has
-    /// it, and keeps its connections until this one is ready: [`AdminPort::bind`] tries again.
+    /// Opens the port and responds to health checks from now on, if the address is free. If it is not, a
+    /// running gateway has it, and should keep getting the connections until this one is ready.
+    /// [`AdminPort::bind`] then tries again.
     pub(crate) fn open_if_free(settings: &Settings) -> Self {
         let stop = CancellationToken::new();
         let mut port = Self {
@@ -110,7 +112,8 @@ fn listen(settings: &Settings) -> anyhow::Result<(SocketAddr, TcpListener)> {
     Ok((tcp.local_addr()?, tcp))
 }
 
-/// Alive, and not ready. These answers need no token, because they reveal nothing else.
+/// The routes during startup: the gateway is alive, but not ready. They need no token, because they reveal
+/// nothing else.
 fn starting() -> Router {
     let not_ready = get(|| async { (StatusCode::SERVICE_UNAVAILABLE, "not ready: starting\n") });
     Router::new()

@@ -1,4 +1,5 @@
-//! The one list of current problems. `status`, the console and the metric `oncegate_problems` show it.
+//! Collects the gateway's current problems for operators, such as an unavailable store or an expired
+//! certificate. `oncegate status`, the console and the metric `oncegate_problems` all show this one list.
 //!
 //! **To add a problem,** write a function that returns it, and add that to [`SOURCES`]. It reads only what the gateway
 //! has in memory, because the list matters most while the store is down. List its code in
@@ -67,7 +68,7 @@ pub(super) fn current(
     (all, warnings)
 }
 
-/// The proxies that have left some of these outcomes unknown.
+/// The problems about proxies whose error responses have caused some of these unknown outcomes.
 pub(super) fn proxies(gateway: &Gateway, unknown: &Totals<'_>) -> Vec<CurrentProblem> {
     let groups = unknown.groups.keys();
     let by_status = groups.filter(|(_, reason)| *reason == UnknownReason::AmbiguousStatus.as_str());
@@ -134,8 +135,9 @@ fn plugins(gateway: &Gateway, generation: &Generation) -> Vec<CurrentProblem> {
     gateway.plugin_watch.problems(generation)
 }
 
-/// Partners and guests look the same as users whom an authenticator misses, so this is only a notice. A retry that
-/// runs again for this reason is `ran-twice-other-caller`.
+/// Reports authenticators that find no user in requests. This is only a notice, because partners and guests
+/// look the same as users whom an authenticator misses. If a retry runs again for this reason, the problem
+/// `ran-twice-other-caller` reports it.
 fn authenticators(_: &Gateway, generation: &Generation) -> Vec<CurrentProblem> {
     let names = generation.policy.auths.keys();
     let found = names.filter_map(|name| generation.auth(name)?.finds_no_user());

@@ -80,9 +80,11 @@ struct Lines {
     queue: CaptureQueue,
     /// `None` while the blocking pool uses it.
     writer: Option<LineWriter>,
-    /// For what the writer keeps.
+    /// Counts the memory that the writer keeps against the gateway's budget.
     charge: Option<Charge>,
+    /// The most requests to record.
     requests: u64,
+    /// How many more bytes may be written.
     bytes: u64,
     until: Instant,
     written: u64,
@@ -117,7 +119,7 @@ impl Lines {
         };
         let mut writer = self.writer.take()?;
         let gateway = Arc::clone(&self.gateway);
-        // A large body takes milliseconds.
+        // Formatting a large body takes milliseconds, so it runs on the blocking pool.
         let writing = async move {
             let content = writer.content_bytes(&capture);
             let _room = gateway.overload.request_readers.room(|| content).await;

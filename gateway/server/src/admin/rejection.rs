@@ -45,8 +45,10 @@ pub(crate) enum Rejection {
     Settled(StateName),
     /// The record has changed since the operator read it.
     OtherFence(StateName, Option<Fence>),
+    /// A store command failed. Holds whether it may have taken effect.
     Store(Certainty),
-    /// The store has the mark of a move. Holds its description.
+    /// The store is locked, because `oncegate store copy` has marked it for a move of its records. Holds the
+    /// description of that mark.
     StoreMarked(String),
     /// The audit log could not be written, so nothing was done.
     Audit,
@@ -108,6 +110,7 @@ impl Rejection {
         Self::Audit
     }
 
+    /// The status, code and title of the response.
     fn row(&self) -> (StatusCode, &'static str, &'static str) {
         use StatusCode as S;
         const NO_BACKUP: &str = "No backup was made";

@@ -1,6 +1,8 @@
-//! `POST /keys/resolve`: gives many unknown records the same outcome. Each is named with its fence.
+//! `POST /keys/resolve`: resolves many unknown outcomes in the same way. The request names each record with the
+//! fence that the operator saw, so a record that has been reserved again since is left alone.
 //!
-//! With `export`, "never happened" is not the operator's word, but evidence that the gateway checks.
+//! With `export`, the operator says that the keys are missing from an export of the upstream's data. The
+//! gateway does not simply trust "never happened" then, but checks that evidence for each record.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -47,6 +49,7 @@ pub(super) async fn resolve(
     let reads: Vec<_> = keys.iter().map(|(id, fence)| read_unknown(&gateway, id, *fence)).collect();
     let found: Result<Vec<_>, Error> =
         stream::iter(reads).buffered(COMMANDS_AT_ONCE).try_collect().await;
+    // `results` has an entry for each key: its result if it is not tried, or `None` if it is in `records`.
     let mut results = Vec::new();
     let mut records = Vec::new();
     let found = found.map_err(failed)?;
@@ -90,7 +93,7 @@ fn evidence_of(
     }
     let since = parse_time(&export.since).map_err(|rule| Rejection::field("export.since", rule))?;
     let until = parse_time(&export.until).map_err(|rule| Rejection::field("export.until", rule))?;
-    // No export knows the future.
+    // An export cannot cover a time that is still in the future.
     let until = until.min(now());
     let after = export.after_ms.map(Duration::from_millis);
     let of_key = |(index, named): (usize, &SeenRecord)| {
@@ -139,14 +142,15 @@ async fn read_unknown(
     let Some(mut record) = gateway.store.peek(identity).await? else {
         return Ok(Err(AttemptResult::NoRecord));
     };
-    // It may be a completed record whose sealing key this gateway lacks, and it has no fence.
+    // An unreadable record may be a completed one whose sealing key this gateway lacks. It also has no fence to
+    // compare.
     if is_unreadable(&record) {
         return Ok(Err(AttemptResult::Failed));
     }
     if fence != fence_of(&record) || !may_be_unsettled(record.state_name()) {
         return Ok(Err(AttemptResult::MovedOn));
     }
-    // A thousand ambiguous answers could take a gigabyte.
+    // Drop the stored response: a thousand of them could take a gigabyte of memory.
     if let RecordState::Unknown { answer, .. } = &mut record.state {
         *answer = None;
     }

@@ -32,8 +32,13 @@ use crate::exchange::gateway::Gateway;
 
 /// `GET /key-history`, for `oncegate overlap` and `oncegate check`.
 pub(super) async fn key_history(State(gateway): State<Arc<Gateway>>) -> SortedJson<KeyHistory> {
-    let own = Arc::clone(&gateway);
-    SortedJson(gateway.blocking_pool.run(async move { own.key_history().await.shortened() }).await)
+    let task_gateway = Arc::clone(&gateway);
+    SortedJson(
+        gateway
+            .blocking_pool
+            .run(async move { task_gateway.key_history().await.shortened() })
+            .await,
+    )
 }
 
 pub(super) async fn list(

@@ -1,4 +1,7 @@
-//! Finds the record of a key that an operator names.
+//! Finds the record for a key and a scope that an operator names, for `POST /keys/find`.
+//!
+//! Usually the record's identity can be computed from them. In two cases it also depends on something that the
+//! operator does not give: the caller's tenant, or the endpoint of a webhook. Then the store is scanned.
 
 mod tenants;
 
@@ -19,7 +22,8 @@ use crate::rules::generation::Generation;
 const LISTING_TIME_MAX: Duration = Duration::from_secs(20);
 const PAGE_RECORDS: usize = 1000;
 
-/// As [`record`], also in the tenants of the user whose digests are `callers`.
+/// Like [`record`], but also searches the user's tenants, if the route's authenticator has tenants. `key` and
+/// `callers` are the digests of the key and of the user, as labels hold them.
 pub(super) async fn record_of_user(
     gateway: &Gateway,
     generation: &Generation,
@@ -31,6 +35,8 @@ pub(super) async fn record_of_user(
     let guard = route.guard.as_ref();
     let has_tenants =
         guard.is_some_and(|guard| !generation.policy.tenant_fields(&guard.scope).is_empty());
+    // If the record is marked as narrowed, its execution has a second record under a narrower scope, such as
+    // that of a tenant.
     let may_be_elsewhere = match &found {
         Ok((_, record)) => owner::is_narrowed(&record.claim.owner),
         Err(rejection) => matches!(rejection, Rejection::NoRecord(_)),
@@ -60,7 +66,8 @@ async fn record(
 ) -> Result<(Identity, Record), Rejection> {
     for identity in identities {
         if let Some(record) = gateway.store.peek(identity).await.map_err(failed)? {
-            // For a webhook, the scan finds the record that decides.
+            // A superseded record is kept only for gateways of an earlier release. For a webhook, skip it: the
+            // scan below finds the record that is in effect.
             if !owner::is_superseded(&record.claim.owner)
                 || !has_endpoint_in_scope(generation, route)
             {

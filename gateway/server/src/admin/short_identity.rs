@@ -1,4 +1,4 @@
-//! Finds the identity that begins with some digits, as logs and the console show them.
+//! Finds the full identity of a record from its first digits, which is how logs and the console show it.
 //!
 //! The store has no index by prefix, so it is scanned. A large store cannot be scanned while an operator
 //! waits. So the latest requests and the unknown outcomes are searched first, and the scan has a time

@@ -1,4 +1,5 @@
-//! `/unknown`: the totals of unknown outcomes. Also selects the pages of `/keys` that come from their index.
+//! `GET /unknown`: the totals of unknown outcomes. This file also filters, sorts and pages the list of
+//! `GET /keys`, when that comes from the store's index of unknown outcomes.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,7 +19,8 @@ use crate::fleet::unknown::totals::{Operations, Totals};
 use crate::records::unknown_index::Entry;
 use crate::telemetry::metrics::NO_OPERATION;
 
-/// What one item of a list, or one in a count, stands for.
+/// Whether lists and totals count records or executions. One execution can have several records, for example
+/// while a route uses both its old and its new key settings.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Unit {
     #[default]
@@ -163,7 +165,8 @@ impl Order {
     }
 }
 
-/// A place in an order. It stays valid when its entry is settled.
+/// A position in a sorted list, used as the cursor of a page: the sort key, and the identity to break ties. It
+/// stays valid when its entry is resolved.
 type ListPosition = (u64, Identity);
 
 fn parse_position(text: &str) -> Option<ListPosition> {

@@ -1,4 +1,4 @@
-//! Converts values of the gateway to those that several responses of the admin API have.
+//! Conversions that several responses of the admin API share: of times, modes and maps.
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;

@@ -1,4 +1,5 @@
-//! One page of a scan of the store, for the admin calls that read labels.
+//! Scans one page of the store, for the admin calls that need the *labels* of records: the digests of key and
+//! caller that are stored with each record. A page is read in several batches, called *parts*.
 //!
 //! A page ends after a short time, so that no call times out however large the store is. The client
 //! continues with the page's cursor.
@@ -71,7 +72,8 @@ pub(super) async fn with_labels(
     Ok(found.into_iter().flatten().collect())
 }
 
-/// A label moves or goes when its execution ends. So a record that lacks one is read again.
+/// Reads the label of a record. When an execution ends, its label moves into the stored response or is removed.
+/// So if an unfinished record has no label, it may have ended since the scan, and is read again.
 async fn with_label(
     gateway: &Gateway,
     identity: Identity,
@@ -96,8 +98,8 @@ async fn with_label(
     Ok(Some((identity, record, None)))
 }
 
-/// The operations of the guarded routes. A record from before a rename counts for the route's present
-/// name, as long as the route has its `overlap`.
+/// Finds the operation of a record, from the digest of the operation with which its owner token begins. A
+/// record from before a rename gets the route's present name, as long as the route has its `overlap`.
 pub(super) struct OperationNames<'a>(HashMap<OperationMark, &'a str>);
 
 impl<'a> OperationNames<'a> {

@@ -1,4 +1,4 @@
-//! The one start and the one stop of all work that no request waits for.
+//! Starts and stops all background work, which no request waits for.
 //!
 //! | work | ends |
 //! |---|---|

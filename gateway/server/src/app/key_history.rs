@@ -1,4 +1,5 @@
-//! Reads the policy history of a store without starting a gateway, for `--against store`.
+//! Reads from a store how earlier policies made their keys, without starting a gateway. Commands with
+//! `--against store` compare a new policy with this history.
 
 use std::path::Path;
 

@@ -1,15 +1,18 @@
-//! Notices a start on the wrong embedded store: from another folder, or with a `store.url` that is mistyped or
-//! missing. Retries of earlier requests would run again, and an empty store cannot tell.
+//! Detects that the gateway starts on the wrong embedded store: from another working directory, or with a
+//! `store.url` that is mistyped or missing. Retries of earlier requests would then run again, and the empty
+//! store cannot reveal the mistake.
 //!
-//! So a hidden file beside the policy names its last store. A `store.url` that is set always counts, and a start on
-//! another store than the last one gets a warning. Only the default store, `./data`, is looked for elsewhere:
+//! So a hidden file beside the policy, `.NAME.last-store`, records which store the policy used last. An
+//! explicit `store.url` is always obeyed, and a startup on another store than the last one gets a warning. Only
+//! for the default store, `./data`, may the gateway choose another directory:
 //!
-//! - If the last store lies beside or above the policy, the two belong together, and a start from another folder
-//!   uses it.
-//! - If the working directory cannot be written, and the policy has no store elsewhere, the store is beside the policy.
+//! - If the last store lies beside or above the policy, the two belong together, and a startup from another
+//!   directory uses it.
+//! - If the working directory cannot be written, and the policy has no store elsewhere, the store is created
+//!   beside the policy.
 //!
-//! The file has an absolute path. So a copy of the folder in an image does not draw the records away from
-//! the container's volume.
+//! The file holds an absolute path. So if the policy's directory is copied into a container image, the gateway
+//! does not switch from the container's volume to the copied store.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -70,21 +73,22 @@ pub(super) async fn find_existing_store(
 /// Whether a gateway has left a sign that it served this policy file, or the file's directory. A copy of the file may
 /// have served elsewhere in any case.
 pub fn has_served_here(file: &Path) -> bool {
-    let Some(own) = LastStore::of(file) else { return false };
-    own.place.is_some()
-        || LastStore::of(&own.folder).is_some_and(|directory| directory.place.is_some())
+    let Some(last) = LastStore::of(file) else { return false };
+    last.place.is_some()
+        || LastStore::of(&last.folder).is_some_and(|directory| directory.place.is_some())
         // Releases up to 0.4.0 write no hidden file.
-        || is_embedded_store(&own.folder.join("data"))
+        || is_embedded_store(&last.folder.join("data"))
 }
 
+/// Opens the policy's last store instead of the default one, if it lies beside or above the policy.
 async fn open_near_policy(
     settings: &StoreSettings,
     last: Option<&LastStore>,
     cores: &[Handle],
 ) -> Option<OpenStore> {
     let address = last?.near_policy(default_path(settings)?)?;
-    let own = StoreSettings { address, ..settings.clone() };
-    let opened = open_store(&own, TableCreation::UnlessElsewhere, cores).await;
+    let near_settings = StoreSettings { address, ..settings.clone() };
+    let opened = open_store(&near_settings, TableCreation::UnlessElsewhere, cores).await;
     // Another gateway may have it open, or it may be another user's.
     let warn = |error: &anyhow::Error| {
         let error = format!("{error:#}");
@@ -104,6 +108,7 @@ fn default_path(settings: &StoreSettings) -> Option<&Path> {
     relative_path(settings).filter(|_| settings.is_default_address)
 }
 
+/// The hidden file of one policy.
 struct LastStore {
     /// The folder of the policy.
     folder: PathBuf,
@@ -127,7 +132,8 @@ impl LastStore {
         Some(Self { folder, file, place })
     }
 
-    /// The last store, if the path names it from the policy's folder or from one above, and nothing from here.
+    /// The last store, if `relative` leads to it from the policy's directory or from one above, and does not
+    /// exist in the working directory.
     fn near_policy(&self, relative: &Path) -> Option<StoreAddress> {
         let last = directory(self.place.as_ref()?)?;
         let is_near = self.folder.ancestors().any(|folder| folder.join(relative) == last);
@@ -149,7 +155,8 @@ impl LastStore {
         })
     }
 
-    /// Returns the warning for a start on this store, and writes the file.
+    /// Compares the opened store with the last one, returns a warning if records may be elsewhere, and updates
+    /// the hidden file. `relative` is the store's path, if that depends on the working directory.
     fn review(&self, relative: Option<&Path>, opened: &OpenStore) -> Option<String> {
         // Releases up to 0.4.0 write no such file, so a store beside the policy counts too.
         let beside = || {
@@ -159,8 +166,9 @@ impl LastStore {
         let Some(last) = self.place.clone().or_else(beside) else {
             return self.write(&opened.place).err().and_then(|_| without_file(relative, opened));
         };
-        // The file then keeps the other store, so that each further start from this folder warns too.
-        let is_elsewhere = relative.is_some_and(|own| is_another_store(&last, own));
+        // If the records are in another store, the file is not updated, so that each further startup from this
+        // directory warns too.
+        let is_elsewhere = relative.is_some_and(|path| is_another_store(&last, path));
         if !is_elsewhere && let Err(error) = self.write(&opened.place) {
             tracing::debug!(%error, file = %self.file.display(), "the last store cannot be noted");
         }
@@ -194,6 +202,7 @@ fn is_refused(directory: &Path) -> bool {
     })
 }
 
+/// The directory of an embedded store. `None` for the address of any other store.
 fn directory(place: &str) -> Option<&Path> {
     place.strip_prefix("embedded:").map(Path::new)
 }

@@ -1,4 +1,5 @@
-//! Reports what the client listener refuses before the request path begins.
+//! Logs and counts the requests and connections that the client listener refuses itself, before routing. An
+//! example is a request whose headers are too large.
 
 use std::time::Duration;
 
@@ -40,7 +41,8 @@ impl RefusalObserver for Gateway {
         self.log_decision(decision, logged.as_deref());
     }
 
-    /// For any other address, the limit is doing its job.
+    /// Only the refusal of a trusted proxy is a problem to report. For any other address, the connection limit
+    /// works as intended.
     fn connection_refused(&self, peer: &Peer) {
         if any_contains(&self.trusted_proxies, peer.address.ip()) {
             self.refusal_watch.proxy_refused();

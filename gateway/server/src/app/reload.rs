@@ -1,11 +1,13 @@
-//! Reloads policies under traffic. The new generation is compiled, tried and reviewed, and then
-//! swapped in atomically. After an error the old generation keeps serving, and the log, a metric and
-//! the admin API report it. If new plugins fail on real requests, the last good generation is restored
-//! (`rollback_watch`). [`super::watch`] reads the files, and says when to reload.
+//! Hot reload of policies. A *generation* is one complete set of policies and plugins. The new generation is
+//! compiled, tested and checked for changes that would lose keys, and then swapped in atomically. After an
+//! error the old generation keeps serving, and the log, a metric and the admin API report it. If new plugins
+//! fail on real requests, the last good generation is restored (`rollback_watch`). [`super::watch`] reads the
+//! files, and says when to reload.
 //!
-//! The watcher also sees files that are still being written. So if a change that it found removes a guard,
-//! the removal waits until the routes have stood for [`REMOVAL_DELAY`]. The rest of the change applies at once
-//! (`kept_guards`). A change that only removes waits as a whole.
+//! The watcher also sees files that are still being written, which look like a policy with fewer guarded
+//! routes. So if a change that it found removes a guard, the removal waits until the routes have been unchanged
+//! for [`REMOVAL_DELAY`]. The rest of the change applies at once (`kept_guards`). A change that does nothing
+//! but remove is delayed as a whole.
 
 mod notes;
 
@@ -34,7 +36,7 @@ const REMOVAL_DELAY: Duration = Duration::from_secs(30);
 pub(super) struct Reloader {
     gateway: Arc<Gateway>,
     host: Host,
-    /// The settings of the start.
+    /// The settings with which the gateway started.
     settings: Settings,
     /// The command that writes the overlaps for a refused change.
     overlap_command: String,
@@ -70,15 +72,16 @@ struct Waiting {
     removal: GuardRemoval,
     /// The routes that must stand unchanged.
     routes: Vec<Arc<Route>>,
-    /// The end of the wait, by both clocks.
+    /// The end of the wait: `deadline` for the timer, and `until` as the time of day for reports.
     deadline: Instant,
     until: SystemTime,
 }
 
 enum GuardRemoval {
-    /// Nothing of the change is applied. It is kept, and not read again: by then a writer may have begun anew.
+    /// Nothing of the change is applied yet. It is kept in memory and not read again at the end of the wait,
+    /// because the files may be half written again by then.
     WholeChange(Box<Change>),
-    /// The change serves, with the guards that it must keep.
+    /// The change is applied, but the guards that it removes stay in effect.
     KeptGuards {
         /// The notes that were logged when it was applied.
         notes: Vec<String>,
@@ -151,30 +154,31 @@ impl Reloader {
             let next = &change.generation;
             let history = &gateway.fleet.history;
             let now = clock::wall();
-            let keys = review_reload(gateway.key_history().await, next.rules(), now);
-            next.overlap_watch.flawed.get_or_init(|| keys.flawed_overlaps.clone());
-            let guards =
+            let key_review = review_reload(gateway.key_history().await, next.rules(), now);
+            next.overlap_watch.flawed.get_or_init(|| key_review.flawed_overlaps.clone());
+            let guard_review =
                 history.removed_guards.load().review(&serving.coverage, &next.coverage, now);
             let kept = match cause {
                 Cause::Watcher => {
-                    gateway.kept_guards.load().after_change(&serving, &guards.exposed, next)
+                    gateway.kept_guards.load().after_change(&serving, &guard_review.exposed, next)
                 }
                 Cause::Operator | Cause::DelayOver => KeptGuards::default(),
             };
-            let waits_whole = cause == Cause::Watcher
-                && !guards.exposed.is_empty()
+            let delays_whole_change = cause == Cause::Watcher
+                && !guard_review.exposed.is_empty()
                 && (kept.is_over_limit() || only_removes(&serving, next));
-            (change, keys, guards, kept, waits_whole)
+            (change, key_review, guard_review, kept, delays_whole_change)
         };
-        let (change, keys, guards, kept, waits_whole) =
+        let (change, key_review, guard_review, kept, delays_whole_change) =
             self.gateway.blocking_pool.run(comparing).await;
-        match keys.with_advice(&self.overlap_command).accepted() {
+        match key_review.with_advice(&self.overlap_command).accepted() {
             Err(problems) => self.reject(problems.to_string()),
-            Ok(_) if waits_whole => self.hold_back(change, &kept),
-            Ok(notes) => self.apply(change, cause, notes, guards, kept).await,
+            Ok(_) if delays_whole_change => self.hold_back(change, &kept),
+            Ok(notes) => self.apply(change, cause, notes, guard_review, kept).await,
         }
     }
 
+    /// Delays a whole change. The current generation keeps serving.
     fn hold_back(&mut self, change: Change, kept: &KeptGuards) -> ReloadReport {
         let routes = change.generation.policy.routes.clone();
         let file_notes: Vec<String> = about_files(&change.generation.policy).collect();
@@ -200,7 +204,8 @@ impl Reloader {
         routes: Vec<Arc<Route>>,
         kept: &KeptGuards,
     ) -> (SystemTime, Vec<String>) {
-        // Other watched files, such as a key set, may be rewritten all the time.
+        // Only a change of the routes restarts the wait. Other watched files, such as a key set, may be
+        // rewritten all the time.
         let (deadline, until) = match self.waiting.take() {
             Some(earlier) if earlier.routes == routes => (earlier.deadline, earlier.until),
             Some(_) | None => (Instant::now() + REMOVAL_DELAY, clock::wall() + REMOVAL_DELAY),
@@ -220,7 +225,7 @@ impl Reloader {
         (until, notes)
     }
 
-    /// The routes have stood unchanged for [`REMOVAL_DELAY`].
+    /// Completes the delayed removal, after the routes have been unchanged for [`REMOVAL_DELAY`].
     pub(super) async fn end_wait(&mut self) {
         let Some(Waiting { removal, .. }) = self.waiting.take() else { return };
         match removal {
@@ -228,7 +233,8 @@ impl Reloader {
             GuardRemoval::KeptGuards { notes, guard_notes } => {
                 self.gateway.kept_guards.store(Arc::default());
                 log_notes(&guard_notes);
-                // A report of failing plugins must stay.
+                // Update the last report, unless it has an error: a report of failing plugins must stay
+                // visible.
                 if let Some(report) =
                     self.gateway.last_reload().filter(|report| report.error.is_none())
                 {
@@ -317,7 +323,8 @@ impl Reloader {
     async fn announce_generation(&self) {
         self.gateway.fleet.receipts.policy_changed().await;
         self.gateway.fleet.membership.changed.notify_one();
-        // Otherwise the next change would be compared with the policy that has just been replaced.
+        // Write the policy history now. Otherwise the next change would be compared with the policy that has
+        // just been replaced.
         if self.gateway.store.health().ready {
             self.gateway.fleet.history.write_policies().await;
         }

@@ -11,11 +11,13 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 #[non_exhaustive]
 pub struct Interrupted;
 
-/// SIGTERM and SIGINT. Catch them first: the first process of a container never gets a signal for
-/// which it has no handler, and any other is killed together with its requests.
+/// The handlers for SIGTERM and SIGINT. Install them as early as possible. Without a handler, the first process
+/// of a container (PID 1) never gets the signal, and any other process is killed together with its requests.
 pub struct Signals {
     terminate: Signal,
     interrupt: Signal,
+    /// Set when `POST /drain` has begun the drain. The process manager's SIGTERM may still follow, and must not
+    /// count as the second signal that ends the drain.
     pub(super) ignores_next: bool,
 }
 

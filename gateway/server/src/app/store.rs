@@ -142,7 +142,8 @@ fn report(health: &Health) {
     }
 }
 
-/// Opens a store for `oncegate store`. A PostgreSQL gets its table only with `creates`.
+/// Opens a store for the command `oncegate store`, such as the source or the target of a copy. In PostgreSQL, a
+/// missing table is created only if `creates` is true.
 pub async fn open_side(settings: &StoreSettings, creates: bool) -> anyhow::Result<moving::Side> {
     let creation = if creates { TableCreation::Always } else { TableCreation::Never };
     let OpenStore { store, embedded, .. } = open_store(settings, creation, &[]).await?;
@@ -152,8 +153,8 @@ pub async fn open_side(settings: &StoreSettings, creates: bool) -> anyhow::Resul
     Ok(moving::Side { store, metered, place, namespace, is_shared: embedded.is_none() })
 }
 
-/// Wraps the store even without keys. Otherwise a gateway that lacks the keys would take a sealed
-/// record for that of another request.
+/// Wraps the store in the layer that encrypts (*seals*) and compresses records. It does so even without sealing
+/// keys. Otherwise a gateway that lacks the keys would mistake a sealed record for that of another request.
 pub(super) fn sealed(
     store: Arc<dyn Store>,
     sealing: &Sealing,

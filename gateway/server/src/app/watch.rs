@@ -21,7 +21,7 @@ use super::reload::{Cause, Reloader};
 use crate::exchange::gateway::{Gateway, ReloadReport};
 use crate::rules::downloads::{DownloadFailure, Downloads};
 
-/// How often the rollback watch is checked.
+/// How often to check whether the plugins of a recent reload fail, so that it must be rolled back.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// The delay before a failed download is retried. It doubles with each failure in a row.

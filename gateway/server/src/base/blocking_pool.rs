@@ -1,7 +1,7 @@
 //! Runs long computations, such as comparing a large body or new policies, on blocking threads.
 //!
-//! On a serving thread they would delay all of its other requests. At most one runs for each processor,
-//! because more would not be faster.
+//! On a thread that serves requests, they would delay all of its other requests. At most one runs for each CPU
+//! core, because more would not be faster.
 
 use std::io;
 use std::panic::resume_unwind;
@@ -20,7 +20,8 @@ use super::cores;
 
 /// Parsing a larger body can take milliseconds. For a smaller one, the thread switch would cost more.
 const INLINE_BYTES_MAX: usize = 64 << 10;
-/// A compressed body of up to this size is tried, so that a small content does not wait behind large ones.
+/// A compressed body of up to this size is decompressed on trial, to learn its real size. If that is small, the
+/// request need not wait in the pool behind large ones.
 const TRIED_BYTES_MAX: usize = 8 << 10;
 
 /// Whether this body is too large to be parsed on a serving thread.
@@ -28,7 +29,7 @@ pub(crate) fn is_large(body: &[u8]) -> bool {
     body.len() > INLINE_BYTES_MAX
 }
 
-/// The same for a request, whose small body can have a large content.
+/// Like `is_large`, for a request. A small compressed body can be large after decompression.
 pub(crate) fn may_be_large(request: &Request) -> bool {
     match is_compressed(request) {
         false => is_large(&request.body),
@@ -39,7 +40,7 @@ pub(crate) fn may_be_large(request: &Request) -> bool {
     }
 }
 
-/// The content of a compressed answer, if it is small enough for a serving thread.
+/// Decompresses the body of a response, if the result is small enough for a serving thread.
 pub(crate) fn small_content(headers: &HeaderMap, body: &[u8]) -> Option<Vec<u8>> {
     (!is_large(body)).then(|| decompress(headers, body, INLINE_BYTES_MAX))?
 }

@@ -1,4 +1,5 @@
-//! Tells a result from an error in the protocols that send both with status 200.
+//! Decides whether a response body reports a success or an error, for the protocols that send both with status
+//! 200: GraphQL, JSON-RPC and MCP.
 
 use serde_json::Value;
 
@@ -28,10 +29,11 @@ pub(crate) fn is_result(message: &[u8]) -> bool {
     }
 }
 
+/// Whether one message reports a success. Any JSON that is neither JSON-RPC nor GraphQL counts as a success.
 fn has_result(message: &Value) -> bool {
     let Some(members) = message.as_object() else { return true };
     if members.contains_key("jsonrpc") {
-        // MCP has the error of a tool in a result.
+        // MCP reports the error of a tool inside `result`, as `isError`.
         return members.get("result").is_some_and(|result| result["isError"] != true);
     }
     if !members.keys().all(|name| ["data", "errors", "extensions"].contains(&name.as_str())) {
@@ -39,7 +41,8 @@ fn has_result(message: &Value) -> bool {
     }
     let has_errors = message["errors"].as_array().is_some_and(|errors| !errors.is_empty());
     match &message["data"] {
-        // A GraphQL server answers the fields with two underscores by itself.
+        // One real field is enough. Fields such as `__typename` do not count, because the GraphQL server fills
+        // them in by itself. Nor does a null field, if there are errors.
         Value::Object(fields) => fields
             .iter()
             .any(|(name, value)| !(name.starts_with("__") || has_errors && value.is_null())),

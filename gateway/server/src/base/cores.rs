@@ -1,9 +1,9 @@
-//! One single-threaded runtime for each processor, for the requests of clients.
+//! Starts one single-threaded Tokio runtime for each CPU core, to serve the requests of clients.
 //!
-//! A request stays on the thread of its connection, and so do the connections to Redis and to the
-//! upstream that it uses. On a multi-threaded runtime each of them could run on another thread, and
-//! waking that thread costs more than the request itself: a first execution took 1.27 times the
-//! processor time (`docs/internals/decisions.md#one-runtime-for-each-core`).
+//! A request stays on the thread of its connection, and so do the connections to Redis and to the upstream that
+//! it uses. On a multi-threaded runtime each of them could run on another thread, and waking that thread costs
+//! more than the request itself: a first execution took 1.27 times the CPU time
+//! (`docs/internals/decisions.md#one-runtime-for-each-core`).
 //!
 //! Everything else, such as the admin API and reloads, runs on the runtime of `main`.
 
@@ -17,7 +17,8 @@ use oncegate_config::size::Size;
 use oncegate_policy::process::{ControlGroup, Settings};
 use tokio::runtime::{Builder, Handle};
 
-/// With less memory, `overload.fit_memory` is needed to bound the answers of running operations.
+/// The memory that the default limits can need, in bytes. With less, `overload.fit_memory` is needed to bound
+/// the responses of running operations.
 const DEFAULTS_NEED: u64 = 8 << 30;
 
 static COUNT: OnceLock<usize> = OnceLock::new();

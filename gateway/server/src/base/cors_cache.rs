@@ -1,5 +1,9 @@
-//! Caches which origins the API allows to read its responses (CORS). The entries come from passing
-//! responses and from preflights (`present/cors.rs`).
+//! Caches which origins the upstream allows to read its responses (CORS). Such a permission is called a
+//! *grant*. The gateway needs it for the responses that it makes itself, or a browser would hide them from the
+//! page.
+//!
+//! The entries come from the upstream's responses, and from preflight requests that the gateway sends
+//! (`present/cors.rs`). The cache key, `page`, consists of origin, method, host and path.
 
 use std::hash::{BuildHasher, Hash, RandomState};
 use std::time::{Duration, Instant};
@@ -17,7 +21,7 @@ use crate::base::headers::{add_to_list, sole_value};
 const SLOTS: usize = 4096;
 /// Browsers commonly cache a preflight this long.
 const GRANT_TTL: Duration = Duration::from_secs(600);
-/// Also the pause after a preflight without a response.
+/// How long a denial is cached. It is also the pause after a preflight that got no response.
 const DENIAL_TTL: Duration = Duration::from_secs(10);
 /// The limit of concurrent preflights.
 const PREFLIGHTS_MAX: usize = 32;
@@ -67,12 +71,12 @@ pub(crate) fn remove_foreign_grants(headers: &mut HeaderMap, origin: Option<&Hea
     if headers.get_all(TIMING).iter().any(is_other) {
         headers.remove(TIMING);
     }
-    let depends = headers.get_all(ACCESS_CONTROL_ALLOW_ORIGIN).iter().any(is_named);
+    let depends_on_origin = headers.get_all(ACCESS_CONTROL_ALLOW_ORIGIN).iter().any(is_named);
     if headers.get_all(ACCESS_CONTROL_ALLOW_ORIGIN).iter().any(is_other) {
         headers.remove(ACCESS_CONTROL_ALLOW_ORIGIN);
         headers.remove(ACCESS_CONTROL_ALLOW_CREDENTIALS);
     }
-    if depends {
+    if depends_on_origin {
         add_to_list(headers, VARY, "Origin");
     }
 }

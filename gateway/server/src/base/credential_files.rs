@@ -16,7 +16,7 @@ const READ_EVERY: Duration = Duration::from_secs(1);
 /// The credential files of a gateway. Clones share the list of problems.
 #[derive(Clone, Default)]
 pub(crate) struct CredentialFiles {
-    /// By setting.
+    /// The error of each file that cannot be used now, by the name of its setting.
     problems: Arc<Mutex<BTreeMap<&'static str, String>>>,
 }
 

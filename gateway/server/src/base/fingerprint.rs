@@ -1,4 +1,5 @@
-//! Request fingerprints, with or without a secret.
+//! Computes the fingerprint of a request: the hash that shows whether two requests with the same key have the
+//! same content. If the gateway has a fingerprint secret, the hash is keyed with it.
 
 use oncegate_core::{Fingerprint, hex};
 use oncegate_plugin_host as plugin_host;
@@ -11,7 +12,8 @@ const FINGERPRINT_KEYED: u8 = 2;
 const FINGERPRINT_LARGE_PLAIN: u8 = 3;
 const FINGERPRINT_LARGE_KEYED: u8 = 4;
 
-/// Up to this size, a second digest saves no time.
+/// A value above this size is large, and is first hashed with BLAKE3. For a smaller one, that extra digest
+/// saves no time.
 const SMALL_BYTES_MAX: usize = 64 << 10;
 
 /// How large values enter a fingerprint.
@@ -49,7 +51,8 @@ pub(crate) fn fingerprint_of(
     Fingerprint { version, digest: hasher.finish() }
 }
 
-/// Whether 0.1.0 would have made another fingerprint.
+/// Whether a large value was shortened for this fingerprint. Release 0.1.0 would then have computed a different
+/// one.
 pub(crate) fn has_large_value(fingerprint: &Fingerprint) -> bool {
     [FINGERPRINT_LARGE_PLAIN, FINGERPRINT_LARGE_KEYED].contains(&fingerprint.version)
 }

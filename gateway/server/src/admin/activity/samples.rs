@@ -1,7 +1,7 @@
-//! The last hour of this gateway's metrics, in memory. An operator opens the console after the incident
-//! has begun, so the gateway samples all the time. Requests do nothing for it.
+//! The last hour of this gateway's metrics, in memory, for the charts of the web console. An operator opens the
+//! console after an incident has begun, so the gateway samples all the time. This adds no work to requests.
 //!
-//! A sample holds totals since the start. The difference of any two is the activity between them.
+//! A sample holds totals since startup. The difference of any two is the activity between them.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -17,9 +17,10 @@ use crate::telemetry::metrics::{Distribution, Metrics, Requests};
 pub(crate) const SAMPLE_EVERY: Duration = Duration::from_secs(2);
 /// How far the samples go back. They then take 1.5 MB.
 pub(crate) const MINUTES_MAX: u64 = 60;
-/// A longer time is divided into longer intervals.
+/// The most intervals into which a requested time is divided. A longer time gets longer intervals.
 const INTERVALS_MAX: u64 = 150;
-/// Details grow with the policy. So only every fifth sample keeps them, and only for a minute.
+/// The totals by operation and endpoint (*details*) grow with the size of the policy. So only every fifth
+/// sample keeps them, and only for a minute.
 const DETAILS_EVERY: u64 = 5;
 const DETAILS_MAX: usize = 6;
 
@@ -87,7 +88,8 @@ impl ActivitySamples {
     }
 
     /// The samples that divide the last `minutes` into intervals, oldest first. They are chosen by their
-    /// number, so that an interval is the same in each call. The last interval may be shorter.
+    /// sequence number, so that the bounds of an interval do not move from call to call. The last interval may
+    /// be shorter.
     pub(crate) fn samples(&self, minutes: u64) -> Vec<Sample> {
         let kept = self.lock();
         let wanted = samples_in(minutes);
@@ -101,7 +103,7 @@ impl ActivitySamples {
         samples
     }
 
-    /// The details of 50 to 60 seconds ago, or of the start.
+    /// The detailed sample from 50 to 60 seconds ago, or the first one if the gateway has only just started.
     pub(crate) fn minute_ago(&self) -> Option<Arc<DetailedSample>> {
         self.lock().details.front().cloned()
     }

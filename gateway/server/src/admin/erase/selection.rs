@@ -1,4 +1,9 @@
-//! Which records an erasure is about, and which of the caller's it may miss.
+//! Selects the records for `POST /keys/erase` (`Selection`), and finds out whether the caller may have further
+//! records that the selection misses (`Coverage`).
+//!
+//! A record's identity does not reveal its caller. So records are selected by their *label*, which is stored
+//! with each record and has a digest of the caller. That digest depends on the route's *key rule*: its scope
+//! and key plugins. One caller can therefore have different digests in different operations.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -20,24 +25,30 @@ use crate::records::label::{self, Label};
 use crate::records::overload::ScopeDigest;
 use crate::rules::generation::Generation;
 
-/// Stands for the operations that no guarded route has. Their rule for the scope is not known any more.
+/// The name shown for operations that no guarded route has any more. How their scope was made is no longer
+/// known.
 pub(super) const NO_ROUTE: &str = "-";
 
+/// The records to erase.
 pub(super) enum Selection {
+    /// Those whose label has one of these digests of a caller.
     Callers(HashSet<ScopeDigest>),
+    /// All records of the one execution that has this owner token.
     Execution(OwnerToken),
     Unlabelled,
 }
 
 /// What one page shows about whether a selection has reached everything.
 pub(super) struct Coverage {
-    /// The only operation that is erased.
+    /// Set if the erasure is limited to one operation.
     operation: Option<String>,
     /// The operations in which the caller may have records that are not selected.
     not_covered: BTreeSet<String>,
-    /// The operation of the record that names the caller. That record shows the scope, also without a route.
+    /// With `like`, the operation of the example record. That record gives the caller's digest for this
+    /// operation, so the operation is covered even if it has no route any more.
     like: Option<OperationMark>,
-    /// The operations of other services on this store. They are read when a record has no route.
+    /// The operations of other services that share this store. They are loaded when the first record without a
+    /// route is found.
     other_services: Option<HashSet<OperationMark>>,
     /// How many records of the operations in `not_covered` may have something to erase, and are not selected.
     not_covered_records: u64,
@@ -46,8 +57,9 @@ pub(super) struct Coverage {
     combinations: Combinations,
 }
 
-/// Whether the value of `scope` may be one of several credentials of a request. Such a request has a digest of all
-/// of them, so its record looks like that of any other caller.
+/// Tracks records that may belong to the caller, but cannot be recognised. If a request has several
+/// credentials, its label has one digest of all of them. The operator's value for `scope` is only one
+/// credential, so such a record looks like that of any other caller.
 #[derive(Default)]
 struct Combinations {
     /// The operations whose rules combine credentials.
@@ -79,6 +91,8 @@ impl Combinations {
 }
 
 impl Coverage {
+    /// Updates the coverage with a batch of scanned records. It reads only the labels that can change the
+    /// result.
     pub(super) async fn add(
         &mut self,
         gateway: &Gateway,
@@ -94,7 +108,8 @@ impl Coverage {
             {
                 continue;
             }
-            let is_empty = matches!(record.state, State::Tombstone { .. } | State::Expired { .. });
+            let holds_no_data =
+                matches!(record.state, State::Tombstone { .. } | State::Expired { .. });
             let is_uncovered = match name {
                 Some(name) => self.not_covered.contains(name),
                 None => {
@@ -104,8 +119,9 @@ impl Coverage {
                         && !self.is_of_other_service(gateway, mark).await?
                 }
             };
-            let is_at_risk = !is_empty && is_uncovered;
-            let may_combine = name.filter(|name| !is_empty && self.combinations.is_undecided(name));
+            let is_at_risk = !holds_no_data && is_uncovered;
+            let may_combine =
+                name.filter(|name| !holds_no_data && self.combinations.is_undecided(name));
             if is_at_risk || may_combine.is_some() || !self.is_found {
                 reads.push(async move {
                     let label = label::of(&gateway.store, identity, record).await;
@@ -155,6 +171,7 @@ impl Coverage {
 }
 
 impl Selection {
+    /// The selection that `whose` describes, and its coverage before any record has been scanned.
     pub(super) async fn of(
         gateway: &Gateway,
         generation: &Generation,
@@ -217,7 +234,8 @@ impl Selection {
     }
 }
 
-/// Also returns the operations in which the value may not find all records of its caller.
+/// Selects the caller whose scope has this value. Also returns the operations in which the value may not find
+/// all records of that caller.
 fn by_scope(
     settings: DerivationSettings<'_>,
     value: &str,
@@ -240,8 +258,8 @@ fn by_scope(
     Ok((Selection::Callers(callers), not_covered))
 }
 
-/// The rules of this operation, or of all, each with the operation's present name. An overlap counts after
-/// its end too, because records outlive it.
+/// The current and previous key rules of this operation, or of all operations, each with the operation's
+/// present name. A previous rule counts even after its overlap has ended, because its records live longer.
 fn rules_of<'a>(
     policy: &'a PolicySet,
     operation: Option<&'a str>,
@@ -264,7 +282,8 @@ fn may_narrow(policy: &PolicySet, plugins: &[String]) -> bool {
     plugins.iter().any(|name| policy.properties_of(name).may_narrow_scope)
 }
 
-/// Also returns the operations in which the same caller has another digest.
+/// Selects the caller of the given record. Also returns the operations in which that caller may have another
+/// digest.
 async fn like(
     gateway: &Gateway,
     settings: DerivationSettings<'_>,
@@ -287,14 +306,16 @@ async fn like(
         return Err(Rejection::field("like", rule));
     }
     let policy = settings.policy;
-    let own = OperationNames::of(policy).name(record);
+    let record_operation = OperationNames::of(policy).name(record);
     let has_same_callers = |one: KeyRule<'_>, other: KeyRule<'_>| {
         let is_narrowed = may_narrow(policy, one.plugins) || may_narrow(policy, other.plugins);
         one.scope == other.scope && (one.plugins == other.plugins || !is_narrowed)
     };
-    // The record does not say under which rule of its operation it was filed.
+    // The record does not say under which rule of its operation it was stored. So a rule is covered only if it
+    // gives a caller the same digest as all of those rules.
     let is_covered = |rule: KeyRule<'_>| {
-        own.is_some() && rules_of(policy, own).all(|(_, other)| has_same_callers(rule, other))
+        record_operation.is_some()
+            && rules_of(policy, record_operation).all(|(_, other)| has_same_callers(rule, other))
     };
     let not_covered = rules_of(policy, operation).filter(|(_, rule)| !is_covered(*rule));
     let not_covered = not_covered.map(|(name, _)| name.to_owned()).collect();

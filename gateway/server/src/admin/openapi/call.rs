@@ -1,4 +1,4 @@
-//! Describes one call, as an operation object of OpenAPI.
+//! A builder that describes one call of the admin API, and turns it into an operation object of OpenAPI.
 
 use std::ops::RangeInclusive;
 

@@ -1,4 +1,8 @@
-//! The problems of overlaps.
+//! The current problems of overlaps. After a change of how keys are made, an *overlap* keeps a route's previous
+//! settings in use until a given time, so that retries still find their records.
+//!
+//! Two kinds are reported: an overlap that does not match the settings that it stands for, and one on which
+//! clients still depend for new requests.
 
 use oncegate_admin_api::internal::{CurrentProblem, Severity};
 use oncegate_rules::judge::Flaw;

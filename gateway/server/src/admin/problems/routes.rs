@@ -1,4 +1,5 @@
-//! The problems of routes that promise less than their policy says. `route_warnings` has them too.
+//! The current problems of routes that protect less than their policy says. `GET /status` shows each of them
+//! twice: in `problems`, and in `route_warnings`.
 
 use std::collections::HashSet;
 
@@ -20,7 +21,9 @@ pub(super) fn all(
     generation: &Generation,
 ) -> Vec<(CurrentProblem, RouteWarning)> {
     let now = clock::wall();
-    let distrusted = with_receipts(gateway, generation).into_iter().filter(|(_, is)| *is);
+    let distrusted = with_receipts(gateway, generation)
+        .into_iter()
+        .filter(|(_, has_fallen_back)| *has_fallen_back);
     let distrusted = distrusted.map(|(operation, _)| {
         CurrentProblem::new(Severity::Critical, "receipts-distrusted", FALLEN_BACK, RECEIPTS_ADVICE)
             .of_route(operation)
@@ -36,7 +39,8 @@ pub(super) fn all(
         })
         .collect();
 
-    // These texts say themselves what to change, and the log and the report of a reload have the same ones.
+    // The following texts already say what to change, so the advice only links to the manual. The log and the
+    // report of a reload use the same texts.
     let mut add = |severity, operation: &str, code, detail: String, page: &str| {
         let problem = CurrentProblem::new(severity, code, &detail, format!("See docs/{page}."));
         all.push(with_warning(problem.of_route(operation), detail));
@@ -67,8 +71,9 @@ fn with_warning(problem: CurrentProblem, detail: String) -> (CurrentProblem, Rou
     (problem, warning)
 }
 
-/// The authenticators and plugins that were seen to ignore a difference between requests. Each is reported once,
-/// for the first route that uses it, with a code, a page of the manual and a text.
+/// The authenticators and plugins that were seen to ignore a difference between requests, so that one request
+/// can be mistaken for another. Each is reported once, for the first route that uses it. A tuple has the
+/// operation, the problem's code, a page of the manual and the text.
 fn mistaken_requests(generation: &Generation) -> Vec<(&str, &'static str, &'static str, String)> {
     let mut found = Vec::new();
     let mut auths = HashSet::new();

@@ -1,5 +1,6 @@
-//! Finds the record of a key whose caller has a tenant. The operator names only the user, and the identity has
-//! the tenant too. The record's label has the key and the user, so the store is scanned for it.
+//! Finds the record of a key whose caller belongs to a tenant. The operator names only the user, but the
+//! record's identity also depends on the tenant, and so cannot be computed. Instead, the store is scanned for a
+//! record whose *label* has the digests of this key and this user.
 
 use oncegate_core::{Identity, Record, hex};
 use oncegate_policy::routes::Route;
@@ -15,7 +16,8 @@ use crate::records::overload::ScopeDigest;
 /// How many identities a message lists.
 const LISTED_MAX: usize = 5;
 
-/// The record of the one execution with this key and one of these callers.
+/// The record of the execution with this key and one of these callers. Fails if there are several such
+/// executions.
 pub(super) async fn record(
     gateway: &Gateway,
     route: &Route,

@@ -1,22 +1,24 @@
-//! The notes that a reload reports besides those of its own review.
+//! Carries the *notes* of a reload, its warnings for the operator, over to the next reload.
 //!
-//! An operator saves a file and runs `oncegate reload`, and the watcher reloads too. Whichever comes second finds no
-//! change. So it repeats the notes of the first, or the operator would miss them.
+//! When an operator saves a file and runs `oncegate reload`, the file watcher reloads too. Whichever reload
+//! comes second finds no change. So it repeats the notes of the first, or the operator would miss them.
 
 use oncegate_policy::routes::PolicySet;
 
 /// The notes of the latest reload that changed the policy.
 #[derive(Default)]
 pub(super) struct ChangeNotes {
+    /// The notes about changes to how keys are made.
     pub(super) keys: Vec<String>,
+    /// The notes about removed guards.
     pub(super) guards: Vec<String>,
     /// Whether an operator's reload has reported them.
     is_reported: bool,
 }
 
 impl ChangeNotes {
-    /// Adds the notes of a reload. Drops the earlier ones if the policy has changed, or if the operator reloads it
-    /// a second time.
+    /// Adds the notes of a reload. Drops the earlier ones if the policy has changed, or if the operator reloads
+    /// it a second time. `is_requested` is true for a reload by the operator, and false for one by the watcher.
     pub(super) fn update(
         &mut self,
         [old, new]: [&PolicySet; 2],
