@@ -1,4 +1,5 @@
-//! Former names of the items at the crate's root. Those of `epoch` and `explain` are in these modules.
+//! Keeps the former names of renamed public items at the crate's root, so that dependent code still compiles. The
+//! modules `epoch` and `explain` keep their own former names.
 
 #![allow(missing_docs, reason = "each note names the documented item")]
 

@@ -1,4 +1,5 @@
-//! The gateway's own headers. `make reference` writes their table into the manual.
+//! Defines the gateway's own HTTP headers, and helpers that edit header maps. `make reference` writes the table of
+//! these headers into the manual.
 
 use http::header::AsHeaderName;
 use http::{HeaderMap, HeaderName, HeaderValue};
@@ -48,12 +49,14 @@ pub(crate) fn trace_of(answer: &Answer) -> Option<&str> {
     std::str::from_utf8(value).ok()
 }
 
-/// Whether this line of a stored answer is no header of its replays.
+/// Whether this entry among the headers of a stored response is internal data, and not a header to replay.
+/// Internal names have a colon, except for `TRACE` and `REASON`.
 pub(crate) fn is_record_metadata(name: &str) -> bool {
     name.contains(':') || [TRACE.as_str(), REASON.as_str()].contains(&name)
 }
 
-/// CGI and its heirs read `_` as `-`, so a client could send a receipt in that spelling.
+/// Whether only a gateway may set this header. That includes `idempotency_receipt`: CGI and similar interfaces
+/// treat `_` and `-` alike, so a client could otherwise send a receipt in that spelling.
 pub(crate) fn is_gateway_only(name: &HeaderName) -> bool {
     name.as_str().starts_with("idempoten")
         && (GATEWAY_ONLY.contains(name) || name == "idempotency_receipt")

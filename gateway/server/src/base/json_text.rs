@@ -7,7 +7,8 @@ use serde::de::{Deserialize, Deserializer, Error as _, MapAccess, SeqAccess, Vis
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-/// A longer array or object equals no value of a policy.
+/// `equals` does not parse an array or object that is longer than this. It counts as different from every value in
+/// a policy.
 const COMPARED_BYTES_MAX: usize = 64 << 10;
 
 /// The text of one valid value.
@@ -24,7 +25,7 @@ impl<'a> JsonText<'a> {
     /// The last member of this name, if this is an object.
     pub(crate) fn member(self, name: &str) -> Option<Self> {
         let mut found = None;
-        self.members(|known, value| found = (known == name).then_some(value).or(found));
+        self.members(|field_name, value| found = (field_name == name).then_some(value).or(found));
         found
     }
 
@@ -60,11 +61,11 @@ impl<'a> JsonText<'a> {
 
     pub(crate) fn equals(self, value: &Value) -> bool {
         (self.0.len() <= COMPARED_BYTES_MAX || !self.0.starts_with(['[', '{']))
-            && serde_json::from_str::<Value>(self.0).is_ok_and(|own| own == *value)
+            && serde_json::from_str::<Value>(self.0).is_ok_and(|parsed| parsed == *value)
     }
 
     fn children(self, mut each: impl FnMut(&str, Self)) {
-        // The text has been checked.
+        // `parse` has validated the text, so this cannot fail for an array or object.
         let _ = children(self.0, |name, value| {
             each(name, Self(value));
             Ok(())
@@ -104,7 +105,8 @@ impl<'a, F: FnMut(&str, &'a str) -> serde_json::Result<()>> Visitor<'a> for Chil
     }
 }
 
-/// Any value. Unlike `IgnoredAny`, it has its strings, numbers and depth checked.
+/// Deserializes any JSON value and discards it. Unlike with `IgnoredAny`, its strings, numbers and depth are
+/// checked.
 struct Valid;
 
 impl<'a> Deserialize<'a> for Valid {

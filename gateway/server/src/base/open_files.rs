@@ -34,7 +34,7 @@ impl FileBudget {
         Self::divide(raise_limit(), threads, connections, settings.overload.max_running)
     }
 
-    /// Why fewer clients are served than the settings allow, if that is so.
+    /// A warning for the operator, if the limit is too low for `listener.max_connections`.
     pub(crate) fn shortage(&self) -> Option<String> {
         let Self { clients, limit, needed, .. } = self;
         (limit < needed).then(|| {
@@ -45,12 +45,15 @@ impl FileBudget {
         })
     }
 
+    /// Divides `limit` files. `connections` is `listener.max_connections`, and `running` is
+    /// `overload.max_running`.
     fn divide(limit: usize, threads: usize, connections: usize, running: usize) -> Self {
         let reserved_max = RESERVED + RESERVED_PER_THREAD * threads;
         let reserved = reserved_max.min(limit.div_ceil(2));
         // Each running operation needs a connection to its upstream. The other clients are mostly idle.
         let wanted = connections + connections.min(running);
         let room = limit - reserved;
+        // Clients may have all that the running operations do not need, and at least half.
         let fitting = (room / 2).max(room.saturating_sub(running));
         let clients = connections.min(fitting).max(1);
         Self {

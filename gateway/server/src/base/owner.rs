@@ -1,7 +1,11 @@
-//! Encodes the operation, the kind of key and the use of a receipt in a reservation's owner token.
+//! Encodes facts about a record in its *owner token*, the 128-bit value that identifies one reservation of a key.
 //!
-//! A record has no fields for them. All versions of the gateway compare tokens as a whole, so this
-//! needs no new format. At least 56 random bits remain to tell the owners of one key apart.
+//! The first four bytes (the prefix) identify the operation. They are inverted if the request was sent with a
+//! *receipt*, an id by which the upstream recognises a retry. The last bytes (the suffix) tell the kind of key.
+//! Prefix and suffix are also called *marks*. The other bytes are random.
+//!
+//! A record has no fields for these facts. All versions of the gateway compare tokens as a whole, so this needs no
+//! new format. At least 56 random bits remain to tell the owners of one key apart.
 
 use oncegate_core::{Identity, Operation, OwnerToken};
 use oncegate_policy::routes::PolicySet;
@@ -30,11 +34,13 @@ pub(crate) enum TokenSuffix {
     Derived,
     /// The caller's scope is narrower than in 0.2.0 or 0.6.0, and the execution has a record under both.
     Narrowed { is_derived: bool },
-    /// The record is held only for gateways of 0.2.0. The execution has another by today's rule.
+    /// The record is reserved only for gateways with an earlier release or setting. The execution has another
+    /// record under the current rule. See `exchange/keys/lookup/superseded.rs`.
     Superseded { is_derived: bool },
     /// The client sent the key, and the plugin has an `optional_scope`. So the record is of one account, or of none.
     OptionalScope { is_narrowed: bool },
-    /// A webhook, whose identity includes its endpoint. Holds the identity that a search by id gives.
+    /// A webhook whose identity includes its endpoint. The suffix is the start of the identity without the
+    /// endpoint, so that an operator who searches by the event's id finds the record.
     SearchedAs(Identity),
 }
 
@@ -45,7 +51,7 @@ pub(crate) fn marked(
     mark: &TokenSuffix,
 ) -> OwnerToken {
     bits[..OPERATION_BYTES].copy_from_slice(&mark_of(operation));
-    let end = match mark {
+    let suffix = match mark {
         TokenSuffix::Sent => &[],
         TokenSuffix::Derived => DERIVED,
         TokenSuffix::Narrowed { is_derived: true } => NARROWED_DERIVED,
@@ -56,13 +62,13 @@ pub(crate) fn marked(
         TokenSuffix::OptionalScope { is_narrowed: false } => OPTIONAL_SCOPE,
         TokenSuffix::SearchedAs(identity) => &identity.0[..SEARCH_BYTES],
     };
-    let from = bits.len() - end.len();
-    bits[from..].copy_from_slice(end);
+    let suffix_start = bits.len() - suffix.len();
+    bits[suffix_start..].copy_from_slice(suffix);
     OwnerToken(bits)
 }
 
-/// Replaces the prefix by the one for a request with a receipt. Earlier releases know no such operation, and hold
-/// the record like any other.
+/// Inverts the prefix, to show that the request is sent with a receipt. Earlier releases know no operation with
+/// the inverted prefix, and hold the record like any other.
 pub(crate) fn with_receipt(OwnerToken(mut bits): OwnerToken) -> OwnerToken {
     bits[..OPERATION_BYTES].iter_mut().for_each(|byte| *byte = !*byte);
     OwnerToken(bits)
@@ -78,7 +84,8 @@ pub(crate) fn is_derived(owner: &OwnerToken) -> bool {
     [DERIVED, NARROWED_DERIVED, SUPERSEDED_DERIVED].iter().any(|end| owner.0.ends_with(end))
 }
 
-/// A superseded record counts too, because its mark may have replaced this one.
+/// Whether the execution also has a record under a narrower scope. A superseded record counts too, because its
+/// suffix may have replaced a narrowed one.
 pub(crate) fn is_narrowed(owner: &OwnerToken) -> bool {
     [NARROWED_SENT, NARROWED_DERIVED, NARROWED_OPTIONAL_SCOPE]
         .iter()
@@ -86,7 +93,8 @@ pub(crate) fn is_narrowed(owner: &OwnerToken) -> bool {
         || is_superseded(owner)
 }
 
-/// Whether the execution has a record by a corrected rule, which tells apart what an earlier rule took for one request.
+/// Whether the execution has a record under a corrected key rule, which tells apart requests that an earlier rule
+/// mistook for one.
 pub(crate) fn is_by_corrected_rule(owner: &OwnerToken) -> bool {
     owner.0.ends_with(OPTIONAL_SCOPE)
         || owner.0.ends_with(NARROWED_OPTIONAL_SCOPE)

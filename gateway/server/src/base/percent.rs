@@ -1,4 +1,4 @@
-//! Percent-encoding of a client's bytes.
+//! Percent-encodes bytes from a client, so that the result is visible ASCII.
 
 /// Encodes each byte that is not visible ASCII. Escapes that the text already has stay as they are.
 pub(crate) fn percent_encoded(bytes: &[u8]) -> String {

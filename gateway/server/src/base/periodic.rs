@@ -18,7 +18,7 @@ pub(crate) fn spawn<T: Send + Sync + 'static, F: Future<Output = Duration> + Sen
     spawn_waking(stop, job, pause, |_| &NEVER, round);
 }
 
-/// As [`spawn`], but a notification of `wake` ends a pause early.
+/// As [`spawn`], but a notification ends a pause early. `wake` returns the job's `Notify` for that.
 pub(crate) fn spawn_waking<T: Send + Sync + 'static, F: Future<Output = Duration> + Send>(
     stop: &CancellationToken,
     job: &Arc<T>,

@@ -1,6 +1,8 @@
-//! The gateway's own error responses. `problem/table.rs` has the status, code and title of each,
-//! `problem/detail.rs` the detail text, `problem/description.rs` applies a route's contract,
-//! `problem/form.rs` has the formats of the body, and `problem/page.rs` the page for browsers.
+//! Defines `Problem`, an error response that the gateway makes itself, and renders it as an HTTP response.
+//!
+//! `problem/table.rs` has the status, code and title of each problem, and `problem/detail.rs` its detail text.
+//! `problem/description.rs` applies the route's *contract*, the settings that make these errors look like those of
+//! a published API. `problem/form.rs` has the formats of the body, and `problem/page.rs` the page for browsers.
 
 mod description;
 mod detail;
@@ -77,7 +79,7 @@ pub(crate) enum Problem {
     StoreUnavailable,
     /// The store wrote the reservation, but too few replicas confirmed it.
     StoreNotReplicated,
-    /// The store has the mark of a move.
+    /// The store is marked because its records are being moved to another store.
     StoreMoving,
     /// A plugin failed. Holds the stable reason.
     PluginFailed(&'static str),
@@ -85,7 +87,7 @@ pub(crate) enum Problem {
     PluginRefused(PluginRefusal),
     /// `CONNECT`, or `Upgrade` on a guarded route.
     UpgradeRefused,
-    /// A call with a key in which the client streams.
+    /// A gRPC or Connect call has a key, and its client streams messages.
     ClientStream,
     /// The request came as TLS early data, which an attacker can replay.
     TooEarly,
@@ -163,7 +165,7 @@ impl Problem {
         )
     }
 
-    /// The problem as a protocol gets it, to write it in its own form.
+    /// The problem as data, for a protocol such as gRPC or a plugin that writes errors in its own format.
     pub(crate) fn for_protocol(&self, route: Option<&Route>) -> GatewayRefusal {
         let described = self.describe(route.and_then(|route| route.contract.as_ref()));
         GatewayRefusal {

@@ -1,5 +1,5 @@
-//! The refusals that a guarded route can give, as its clients get them. `oncegate openapi` writes them
-//! into an API's description.
+//! Lists the error responses (*refusals*) that the gateway can give on a guarded route, as clients get them.
+//! `oncegate openapi` writes them into an API's description.
 //!
 //! They are rendered by the code that answers requests, so they follow the route's form and contract.
 //! Refusals of malformed HTTP are left out: they say nothing about an operation.
@@ -48,6 +48,7 @@ pub async fn of_route(route: &Route, settings: &Settings) -> Vec<SampleRefusal> 
     refusals
 }
 
+/// A sample of each problem that can occur with these settings. Each entry begins with its condition.
 fn problems(route: &Route, guard: &Guard, settings: &Settings) -> Vec<Problem> {
     use Problem as P;
     let retry_after = Duration::from_secs(1);

@@ -1,4 +1,5 @@
-//! The envelopes of gRPC, gRPC-Web and Connect: one byte of flags, four bytes of length, the message.
+//! Parses the envelopes of gRPC, gRPC-Web and Connect. An envelope is one byte of flags, four bytes of length, and
+//! the message.
 //!
 //! gRPC has its status in HTTP trailers. gRPC-Web and Connect have it in an *end frame*, an envelope with
 //! a flag of its own. The text form of gRPC-Web is base64, which may be padded after each envelope.
@@ -22,6 +23,7 @@ pub(crate) enum Envelope {
 }
 
 impl Envelope {
+    /// The flag that marks an end frame. It is 0 for gRPC, which has no end frame.
     fn end_flag(self) -> u8 {
         match self {
             Self::Grpc => 0,
@@ -46,7 +48,7 @@ impl Envelope {
     }
 }
 
-/// Bytes that are no sequence of envelopes.
+/// The error for bytes that are not a valid sequence of envelopes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Malformed;
 
@@ -56,7 +58,7 @@ pub(crate) struct EndFrame {
     pub(crate) content: Vec<u8>,
 }
 
-/// Follows the envelopes in chunks of any size. It keeps only the end frame.
+/// Tracks the boundaries of envelopes in a body that arrives in chunks of any size. It keeps only the end frame.
 pub(crate) struct EnvelopeScanner {
     pub(crate) envelope: Envelope,
     /// Up to three characters of base64 that cannot be decoded yet.
@@ -90,6 +92,7 @@ impl EnvelopeScanner {
                     STANDARD.decode_slice(&self.undecoded, &mut decoded).or(Err(Malformed))?;
                 self.undecoded.clear();
                 if self.push_binary(&decoded[..count])? < count {
+                    // The end frame begins within this group of four characters.
                     before_end = before_end.min(at.saturating_sub(3));
                 }
             }
@@ -152,7 +155,7 @@ impl EnvelopeScanner {
         self.first_length
     }
 
-    /// Whether the bytes so far end with a whole envelope, or are none.
+    /// Whether no envelope is incomplete. That is also true before the first byte.
     pub(crate) fn is_between_envelopes(&self) -> bool {
         self.undecoded.is_empty() && self.prefix.is_empty() && self.missing == 0
     }

@@ -1,4 +1,4 @@
-//! Streams of text: server-sent events (WHATWG HTML, 9.2), and one JSON value on each line.
+//! Splits text streams into messages: server-sent events (WHATWG HTML, 9.2), and JSON with one value on each line.
 
 use std::mem::{replace, take};
 
@@ -28,8 +28,8 @@ impl TextFormat {
         (!message.is_empty()).then_some(message)
     }
 
-    /// Whether the last piece of a stream has no ending, and has only the beginning of a JSON object or
-    /// array.
+    /// Whether the stream was cut off in the middle of a JSON object or array, and its last piece has no line
+    /// ending that completes it.
     pub(crate) fn ends_within_json(self, stream: &Bytes) -> bool {
         let mut scanner = PieceScanner::default();
         let mut start = 0;
@@ -48,23 +48,23 @@ impl TextFormat {
 
     /// The piece with another message. An event keeps its other fields.
     pub(crate) fn with_message(self, piece: &[u8], message: &[u8]) -> Bytes {
-        let mut new = Vec::with_capacity(piece.len());
+        let mut rewritten = Vec::with_capacity(piece.len());
         match self {
             Self::Events => {
                 for line in lines(piece).filter(|line| field(line, b"data").is_none()) {
-                    new.extend([line, b"\n"].concat());
+                    rewritten.extend([line, b"\n"].concat());
                 }
                 for line in message.split(|byte| is_line_end(*byte)) {
-                    new.extend([b"data: ", line, b"\n"].concat());
+                    rewritten.extend([b"data: ", line, b"\n"].concat());
                 }
             }
-            Self::Lines => new.extend(message.iter().map(|byte| match byte {
+            Self::Lines => rewritten.extend(message.iter().map(|byte| match byte {
                 b'\n' => b' ',
                 other => *other,
             })),
         }
-        new.push(b'\n');
-        new.into()
+        rewritten.push(b'\n');
+        rewritten.into()
     }
 }
 
@@ -106,9 +106,9 @@ pub(crate) fn offset_after(events: &[u8], id: &[u8]) -> usize {
 #[derive(Default)]
 struct PieceScanner {
     is_within_line: bool,
-    /// A line feed after a carriage return ends no further line.
+    /// Whether the previous byte was a carriage return. A line feed after it belongs to the same line ending.
     is_after_return: bool,
-    /// That carriage return ended an event.
+    /// Whether the previous byte was a carriage return that ended an event.
     is_after_event: bool,
 }
 
@@ -127,6 +127,7 @@ impl PieceScanner {
                     return Some(at + 1);
                 }
             } else if !replace(&mut self.is_within_line, !is_line_end(byte)) && is_line_end(byte) {
+                // A line has ended before it had any content. This blank line ends the event.
                 if chunk[at..].starts_with(b"\r\n") {
                     self.is_after_return = false;
                     return Some(at + 2);
@@ -144,6 +145,7 @@ pub(crate) struct Splitter {
     pub(crate) format: TextFormat,
     scanner: PieceScanner,
     pending: BytesMut,
+    /// How many bytes of `pending` the scanner has already seen.
     scanned: usize,
 }
 

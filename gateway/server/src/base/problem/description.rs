@@ -1,5 +1,7 @@
-//! A problem as its client sees it: with the route's contract applied, and not yet written in any
-//! form or protocol.
+//! Describes a problem as its client sees it, before it is written in any format or protocol.
+//!
+//! A route's *contract* can replace the status, code and type of a problem and add headers, so that the gateway's
+//! errors match those of a published API.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -19,7 +21,7 @@ pub(crate) struct Description<'a> {
     pub(crate) kind: Option<String>,
     pub(crate) title: &'static str,
     pub(crate) detail: Cow<'a, str>,
-    /// The same in every contract.
+    /// The advice on retries. A contract cannot change it.
     pub(crate) retry: Retry,
     /// Whole seconds, if waiting helps.
     pub(crate) retry_after: Option<Duration>,

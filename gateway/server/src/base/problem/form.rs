@@ -1,4 +1,5 @@
-//! Renders the body of a problem, in each supported form.
+//! Renders the body of an error response (a *problem*) in the format that the policy selects: problem details (RFC
+//! 9457), Stripe's `error` object, or the operator's template.
 
 use http::HeaderValue;
 use oncegate_policy::responses::{ProblemForm, ProblemPart};
@@ -9,13 +10,14 @@ use serde_json::{Value, json};
 const PROBLEM: HeaderValue = HeaderValue::from_static("application/problem+json");
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
-/// Enough for most problem details.
+/// The initial capacity of the body, enough for most problem details.
 const USUAL_BYTES: usize = 320;
 
 /// The fields that every form can use.
 pub(super) struct ProblemFields<'a> {
     /// The URI of the problem. It is a web page if the operator has configured one.
     pub(super) kind: &'a str,
+    /// Whether `kind` is the URL of a web page.
     pub(super) has_page: bool,
     /// The contract's `type`, which replaces that of every form.
     pub(super) contract_kind: Option<&'a str>,

@@ -119,7 +119,8 @@ impl Problem {
         headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     }
 
-    /// A problem of any other outcome does not prove that nothing ran, so its result is not known.
+    /// Chooses the advice by the problem's outcome. An outcome that is not listed does not prove that nothing ran,
+    /// so it gets `UNKNOWN`.
     fn advice(&self) -> Advice {
         let row = self.row();
         let is = |outcomes: &[Outcome]| outcomes.contains(&row.outcome);
@@ -147,7 +148,7 @@ impl Problem {
     }
 }
 
-/// A plugin's code and detail can have text from the request.
+/// Escapes text for HTML. The code and detail of a plugin's refusal can contain text from the request.
 fn escape(text: &str) -> String {
     let text = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
     text.replace('"', "&quot;").replace('\'', "&#39;")

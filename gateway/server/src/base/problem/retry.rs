@@ -1,4 +1,4 @@
-//! The advice on retries that goes with each refusal.
+//! The advice on retries that the gateway sends with each of its error responses, in `Idempotency-Retry`.
 
 /// What a client may do next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

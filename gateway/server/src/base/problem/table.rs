@@ -1,4 +1,5 @@
-//! The one table from "what went wrong" to an answer. Status codes are chosen here and nowhere else.
+//! Maps each `Problem` (an error of the gateway) to its status, code, retry advice, outcome and title. Status
+//! codes are chosen here and nowhere else.
 
 use oncegate_core::UnknownReason;
 use oncegate_http::upstream::Unreachable;
