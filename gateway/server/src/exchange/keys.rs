@@ -1,4 +1,5 @@
-//! How a request finds its records: its identity by one rule, and the plan of all rules.
+//! Finds the records of a request. `identity` computes the hash under which a record is stored, for one set of key
+//! settings. `lookup` does that for all current and earlier settings that may have a record.
 
 pub(crate) mod identity;
 pub(crate) mod lookup;

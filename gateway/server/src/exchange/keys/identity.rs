@@ -1,5 +1,8 @@
 //! Computes the key, scope, identity and fingerprint of a request by one rule.
 //!
+//! A *rule* is the key settings of a route: its plugins, scope and fingerprint. The *identity* is the hash of
+//! operation, scope and key under which the record is stored.
+//!
 //! `lookup` calls this for each rule that can have records. `explain` and the admin API use the same
 //! code, so they always agree with the request path.
 

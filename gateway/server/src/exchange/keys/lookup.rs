@@ -1,4 +1,8 @@
-//! Lists the records that a request may have. The plan is made once, and `reserve` runs it.
+//! Makes the *plan* of a request: the list of records that it may have in the store. The plan is made once, and
+//! the step `reserve` runs it.
+//!
+//! A *rule* is the key settings of a route. An *overlap* keeps an earlier rule in use after a policy change. A
+//! record is stored under its *identity*, a hash of operation, scope and key.
 //!
 //! The first attempt may have been recorded by an earlier rule. Seven things can differ, in any
 //! combination:
@@ -61,7 +65,8 @@ use crate::base::pass_reason::PassReason;
 use crate::base::problem::Problem;
 use crate::exchange::request::context::Context;
 
-/// What is built from a larger body is freed when the plan is made, and not when the request ends.
+/// For a larger body, what the plugins have parsed is freed as soon as the plan is made, and not when the request
+/// ends.
 const CACHED_BYTES_MAX: usize = 4 << 10;
 
 /// Makes the plan for a request.
@@ -74,10 +79,11 @@ pub(crate) async fn plan(input: Input<'_>) -> Result<Plan, NoKey> {
         };
         Box::pin(context.read_on_pool(view, listing)).await?
     } else {
-        let is_freed =
+        // A copy of the view has its own cache of the parsed body, which is freed with the copy.
+        let frees_cache =
             view.body.len() > CACHED_BYTES_MAX || plugin_host::internal::is_compressed(view);
-        let own = is_freed.then(|| Arc::new(view.with_route(&view.route)));
-        list(Input { view: own.as_ref().unwrap_or(view), ..input }).await?
+        let copy = frees_cache.then(|| Arc::new(view.with_route(&view.route)));
+        list(Input { view: copy.as_ref().unwrap_or(view), ..input }).await?
     };
     let mut plan = match listed {
         Identities::One(plan) => plan,
@@ -86,7 +92,8 @@ pub(crate) async fn plan(input: Input<'_>) -> Result<Plan, NoKey> {
     plan.may_be_held_by_tenant = tenants::may_be_held(context, &input.caller.tenant);
     plan.may_be_held_by_user = matches!(input.caller.credential, CredentialRole::Caller(_));
     if input.caller.refusal_without_record.is_some() {
-        // It is never sent, so it must not take over a record.
+        // This request may only get an existing record and is never sent upstream, so it must not take over a
+        // record.
         (plan.holds_unknown, plan.replaces_unsettled, plan.receipts) = (true, false, None);
     }
     Ok(plan)
@@ -113,10 +120,15 @@ pub(crate) async fn fingerprints(
             }
         }
     };
-    let all = plan.fingerprints.get_or_try_init(compute).await?;
-    Ok(all.iter().filter(|(at, _)| at == identity).map(|(_, fingerprint)| *fingerprint).collect())
+    let by_identity = plan.fingerprints.get_or_try_init(compute).await?;
+    Ok(by_identity
+        .iter()
+        .filter(|(other, _)| other == identity)
+        .map(|(_, fingerprint)| *fingerprint)
+        .collect())
 }
 
+/// Runs the plugins, and lists the identities of the request. It does not read the store.
 async fn list(input: Input<'_>) -> Result<Identities, NoKey> {
     let Input { context, view, .. } = input;
     let has_one_secret = context.generation.former_secret.is_none();
@@ -133,11 +145,11 @@ async fn list(input: Input<'_>) -> Result<Identities, NoKey> {
 
 /// Reads the look-first candidates from the store, and drops those that have no record.
 async fn look_first(context: &Context, mut candidates: Candidates) -> Result<Plan, NoKey> {
-    let mut counting = Vec::new();
+    let mut remaining = Vec::new();
     let mut is_without_store = false;
     for candidate in std::mem::take(&mut candidates.list) {
         let releases::Strategy::LookFirst(filter) = candidate.strategy else {
-            counting.push(candidate);
+            remaining.push(candidate);
             continue;
         };
         if is_without_store {
@@ -145,7 +157,7 @@ async fn look_first(context: &Context, mut candidates: Candidates) -> Result<Pla
         }
         match context.gateway.store.peek(&candidate.planned.identity).await {
             Ok(Some(record)) if filter.admits(&record, context.guard(), context.operation()) => {
-                counting.push(candidate);
+                remaining.push(candidate);
             }
             Ok(_) => {}
             Err(error) => {
@@ -158,7 +170,7 @@ async fn look_first(context: &Context, mut candidates: Candidates) -> Result<Pla
             }
         }
     }
-    candidates.list = counting;
+    candidates.list = remaining;
     Ok(Plan { is_without_store, ..candidates.into_plan()? })
 }
 
@@ -174,24 +186,24 @@ fn without_store(context: &Context) -> NoKey {
 }
 
 async fn all_fingerprints(input: Input<'_>) -> Result<Vec<(Identity, Fingerprint)>, Problem> {
-    let mut all = Vec::new();
+    let mut found = Vec::new();
     let redirected = redirected(input.context, input.view);
     for view in [Some(input.view), redirected.as_ref()].into_iter().flatten() {
         let input = Input { view, ..input };
         let purpose = Purpose::Fingerprints;
         let output = purpose.run(input.context, input.context.rule(), view).await;
         match outputs::all(input, output, purpose).await {
-            Ok(outputs) => candidates::add_fingerprints(input.context, &outputs, &mut all),
+            Ok(outputs) => candidates::add_fingerprints(input.context, &outputs, &mut found),
             Err(NoKey::Failed(problem)) if is_transient(&problem) => {
                 return Err(problem);
             }
             Err(_) => {}
         }
     }
-    Ok(all)
+    Ok(found)
 }
 
-/// The request with or without a trailing slash, if the same route matches that path.
+/// The request with its trailing slash added or removed, if the same route matches that path.
 ///
 /// Many frameworks redirect `/orders` to `/orders/` with a 307, or the reverse, and run the
 /// operation there. A client that loses the second answer starts at `/orders` again. A mismatch

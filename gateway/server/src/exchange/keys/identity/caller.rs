@@ -1,4 +1,8 @@
-//! What the look-up needs of a caller, beside the principal that plugins see.
+//! What authentication has found out about a caller, besides the principal (the user's name) that plugins see. It
+//! is needed to find the caller's records.
+//!
+//! An *overlap* keeps a route's earlier key settings in use after a policy change, and may have another
+//! authenticator.
 
 use std::sync::Arc;
 
@@ -10,7 +14,7 @@ use crate::rules::auth::{Authenticated, Tenant};
 /// What the authenticators of a route and of its overlaps have found.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CallerDetails {
-    /// The tenant by the authenticator of the route's scope.
+    /// The caller's tenant, as the authenticator of the route's scope reports it.
     pub(crate) tenant: Tenant,
     pub(crate) credential: CredentialRole,
     /// The result of each authenticator of an overlap, by its name. If one fails, its rules find no key.
@@ -31,11 +35,14 @@ impl CallerDetails {
 /// What the headers and cookies in `scope_fallback` mean for a request on a route with an authenticator.
 #[derive(Clone, Debug, Default)]
 pub(crate) enum CredentialRole {
-    /// Nothing: the route has no fallback, or this user's credential can never become its own caller.
+    /// They play no role: the route has no fallback, or this user's credential can never be used as a caller by
+    /// itself.
     #[default]
     None,
-    /// They are a user's. An execution also holds their record, in case a retry is not identified.
+    /// They belong to an identified user. An execution also reserves the record that has them as its caller, in
+    /// case the user is not identified in a retry.
     OfUser,
-    /// They are the caller. Holds what the client gets if their record turns out to be a user's.
+    /// No user was identified, so they are the caller. Holds the refusal that the client gets if their record
+    /// turns out to be a user's.
     Caller(Arc<Denial>),
 }

@@ -1,5 +1,8 @@
-//! How earlier releases derive other identities or fingerprints from the same request. The derivation asks
-//! here what a release does, and `lookup::releases` decides how its records are used.
+//! Lists how earlier releases of the gateway compute another identity or fingerprint for the same request. With
+//! this, a retry still finds its record after an upgrade.
+//!
+//! The derivation asks here what a release does, and `lookup::releases` decides how that release's records are
+//! used.
 
 use std::sync::Arc;
 
@@ -21,18 +24,20 @@ pub(crate) enum Compat {
 }
 
 impl Compat {
-    /// Takes a credential as it is, and so accepts some that are refused today.
+    /// This release uses the whole credential as the scope, and so accepts some credentials that are refused
+    /// today.
     pub(crate) const WITH_WHOLE_CREDENTIALS: Self = Self::V0_1;
-    /// Cuts the name of a signing key at its first separator, and leaves the secret of OAuth 1 `PLAINTEXT`
-    /// out of the scope. So several callers may share a scope.
+    /// This release cuts the name of a signing key at its first separator, and leaves the secret of OAuth 1
+    /// `PLAINTEXT` out of the scope. So several callers may share a scope.
     pub(crate) const WITH_CUT_KEY_NAMES: Self = Self::V0_2;
-    /// Its built-in plugins may find another key, or one where today's find none.
+    /// This release's built-in plugins may find another key, or a key where the current ones find none.
     pub(crate) const WITH_FROZEN_PLUGINS: Self = Self::V0_1;
-    /// Gives all guests of a machine one identity. See [`super::machine`].
+    /// This release gives all guests of a machine one identity. See [`super::machine`].
     pub(crate) const WITH_MERGED_GUESTS: Self = Self::V0_6;
     /// One release for each way of making a fingerprint.
     pub(crate) const FINGERPRINTS: [Self; 2] = [Self::Current, Self::V0_1];
-    /// Those that file the requests of `lookup::superseded` wrongly, the latest first.
+    /// The releases that store some requests under a wrong identity, the latest first. `lookup::superseded` lists
+    /// those requests.
     pub(crate) const SUPERSEDED: [Self; 2] = [Self::V0_3, Self::V0_2];
 
     /// Whether plugins, keys and fingerprints get a compressed body as it was sent.
@@ -55,7 +60,7 @@ impl Compat {
         self != Self::V0_1
     }
 
-    /// Its version of a built-in plugin, if that has changed since.
+    /// This release's version of a built-in plugin, if the plugin has changed since.
     pub(crate) fn plugin<'a>(
         self,
         generation: &'a Generation,
@@ -69,7 +74,8 @@ impl Compat {
         }
     }
 
-    /// `None` unless it is one of [`Self::SUPERSEDED`].
+    /// How to recognise the requests that this release stores wrongly. `None` unless it is one of
+    /// [`Self::SUPERSEDED`].
     pub(crate) fn misfiling(self) -> Option<Misfiling> {
         match self {
             Self::V0_3 => Some(Misfiling {
@@ -89,14 +95,14 @@ impl Compat {
     }
 }
 
-/// Which requests a release files differently than the later ones.
+/// Describes the requests that a release stores under another identity than the later releases.
 pub(crate) struct Misfiling {
     /// The later releases in which built-in plugins have changed a key.
     pub(crate) corrected_in: &'static [&'static str],
-    /// Whether the next release is the first that files a request by a lenient reading.
+    /// Whether the next release is the first whose lenient parsers take a key from flawed JSON or forms.
     pub(crate) is_last_without_leniency: bool,
-    /// Whether it parses the body differently.
+    /// Whether the release parses this request's body differently.
     pub(crate) is_misread: fn(&Request) -> bool,
-    /// The request as it parses it.
+    /// Returns the request as the release parses it.
     pub(crate) read: fn(&Request) -> Request,
 }

@@ -1,4 +1,5 @@
-//! Finds the part of a credential that is the same in every retry.
+//! Finds the part of a credential that is the same in every retry. That part becomes the *scope*, which says whose
+//! idempotency key it is.
 //!
 //! A password or token is resent unchanged. Other schemes sign each request with a timestamp or
 //! nonce, so the whole credential would give each retry a new scope. Only the name of the key or
@@ -45,7 +46,7 @@ const SIGNATURES: [&str; 4] = ["signature", "sig", "mac", "hmac"];
 pub(super) fn read(
     name: &str,
     value: &HeaderValue,
-    all: &HeaderMap,
+    headers: &HeaderMap,
     release: Compat,
 ) -> Credential {
     if release == Compat::WITH_WHOLE_CREDENTIALS {
@@ -64,13 +65,13 @@ pub(super) fn read(
         "x-wsse" => stable_parameters(text, &["username"], &[]),
         // A DPoP proof is valid for one request.
         "dpop" => Credential::Changing,
-        _ => authorization(text, all, release),
+        _ => authorization(text, headers, release),
     }
 }
 
 /// Returns `Changing`, which refuses the request, only if the credential clearly changes each time.
 /// Any other unknown format is used whole.
-fn authorization(text: &str, all: &HeaderMap, release: Compat) -> Credential {
+fn authorization(text: &str, headers: &HeaderMap, release: Compat) -> Credential {
     let (scheme, rest) = text.trim().split_once([' ', '\t']).unwrap_or((text, ""));
     let scheme = scheme.to_ascii_lowercase();
     match scheme.as_str() {
@@ -97,7 +98,7 @@ fn authorization(text: &str, all: &HeaderMap, release: Compat) -> Credential {
         // AWS Signature Version 4 and 4a, Google Cloud Storage, Azure, and schemes that copy them.
         _ if ["hmac-", "ecdsa-", "rsa-"].iter().any(|kind| scheme.contains(kind)) => {
             match has(rest, "credential") || has_any(rest, &SIGNATURES) {
-                true => signed_by_key(rest, all, release),
+                true => signed_by_key(rest, headers, release),
                 false => Credential::MaybeSigned,
             }
         }
@@ -125,22 +126,24 @@ fn oauth(rest: &str, release: Compat) -> Credential {
 }
 
 /// Extracts KEY from `Credential=KEY/DATE/REGION/SERVICE/…` or `Credential=KEY`.
-fn signed_by_key(rest: &str, all: &HeaderMap, release: Compat) -> Credential {
+fn signed_by_key(rest: &str, headers: &HeaderMap, release: Compat) -> Credential {
     let mut credentials = values(rest, "credential");
     let (Some(value), None) = (credentials.next(), credentials.next()) else {
         return Credential::Changing;
     };
-    let first = value.split('/').next().unwrap_or_default();
-    if first.is_empty() {
+    let first_segment = value.split('/').next().unwrap_or_default();
+    if first_segment.is_empty() {
         return Credential::Changing;
     }
-    let (name, basis) = match name_before_date(rest).filter(|name| name.starts_with(first)) {
-        _ if release == Compat::WITH_CUT_KEY_NAMES => (first, ScopeBasis::Name),
+    let (name, basis) = match name_before_date(rest).filter(|name| name.starts_with(first_segment))
+    {
+        _ if release == Compat::WITH_CUT_KEY_NAMES => (first_segment, ScopeBasis::Name),
         Some(name) => (name, ScopeBasis::Name),
-        None if value == first => (value, ScopeBasis::Name),
+        None if value == first_segment => (value, ScopeBasis::Name),
         None => (value, ScopeBasis::UncertainName),
     };
-    let token = all.get_all(SESSION_TOKEN).iter().map(|token| ("session", token.as_bytes().into()));
+    let token =
+        headers.get_all(SESSION_TOKEN).iter().map(|token| ("session", token.as_bytes().into()));
     Credential::Stable([("credential", name.into())].into_iter().chain(token).collect(), basis)
 }
 

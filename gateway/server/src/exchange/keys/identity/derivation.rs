@@ -1,5 +1,7 @@
-//! Turns a plugin's output into a key and an identity: resolves the parts, frames them and hashes
-//! them.
+//! Turns a plugin's output into a key and an *identity*, the hash under which the record is stored.
+//!
+//! A plugin returns the client's key, or names the *parts* of the request to derive one from, such as a header or
+//! a JSON field. This file reads those parts, frames them (writes each with a tag and a length), and hashes them.
 
 use std::sync::Arc;
 
@@ -132,14 +134,15 @@ pub(crate) fn derivation_of(
         scope_or_fallback(guard, rule.scope, view, release)
     });
     let scope = scope.map_err(DerivationError::NoScope)?;
-    // For every release, because an earlier record may be another visitor's too.
+    // Visitors who send a placeholder such as `Bearer null` would share records. This applies to every release,
+    // because an earlier record may be another visitor's too.
     if scope.is_placeholder && output.is_by_content(settings.policy, rule) {
         return Err(DerivationError::NoScope(placeholder::MISSING.to_owned()));
     }
     let guest =
         output.guest(settings.policy, rule).filter(|_| release != Compat::WITH_MERGED_GUESTS);
-    // Without tenant and guest, so that an erasure and a quota reach all records of a user.
-    let whose = scope_digest(&scope.framed, &narrowed);
+    // This digest leaves out tenant and guest, so that an erasure and a quota reach all records of a user.
+    let caller_digest = scope_digest(&scope.framed, &narrowed);
     let imitates_derived = release.separates_sent_keys()
         && !output.is_derived()
         && has_derived_form(&key)
@@ -159,7 +162,7 @@ pub(crate) fn derivation_of(
     Ok(Derivation {
         identity: identity_of(settings.namespace, rule.operation, framed, &key),
         key,
-        scope: whose,
+        scope: caller_digest,
         basis: scope.basis,
         imitates_derived,
         differs_in_0_1: scope.differs_in_0_1 || imitates_derived || is_decompressed,
@@ -180,7 +183,7 @@ fn identity_of(
     Identity(hasher.finalize().into())
 }
 
-/// `derived:` and 64 hexadecimal digits.
+/// Whether the key looks like a derived one: `derived:` and 64 hexadecimal digits.
 fn has_derived_form(key: &Key) -> bool {
     let digits = key.expose().strip_prefix("derived:");
     let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');

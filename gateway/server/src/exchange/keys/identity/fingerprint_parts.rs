@@ -1,5 +1,8 @@
 //! Chooses the parts of a request that go into its fingerprint, unless the plugin names them.
 //!
+//! The *fingerprint* is a hash of the request. A request with a known key and another fingerprint is a *mismatch*,
+//! and is refused.
+//!
 //! If a plugin derives the key from the body, the body is compared as the plugin read it. Otherwise
 //! a retry with the same key could be a mismatch: for a value that the key ignores, for other
 //! whitespace, or for a new multipart boundary.
@@ -51,6 +54,7 @@ pub(crate) fn compared_parts(
     resolve(rule, &body, view, strict.as_ref().unwrap_or(body_of))
 }
 
+/// The parts for `fingerprint.mode = "media-type"`, where `Content-Type` decides how the body is compared.
 fn by_media_type(
     rule: &FingerprintRule,
     ignore: &[JsonPointer],
@@ -79,8 +83,9 @@ fn reads_json(part: &Part) -> bool {
     matches!(part, Part::BodyJson | Part::JsonWithout(_) | Part::JsonList(_))
 }
 
-/// `view` with the parsers of 0.3.0, if those cannot read `parts` and the key does not need today's.
-/// Earlier releases then use the same record, and would refuse a retry for any other fingerprint.
+/// Returns `view` with the stricter parsers of release 0.3.0, if those cannot read `parts` but are enough for the
+/// key. Earlier releases then use the same record, so the fingerprint must be computed as they do. Otherwise they
+/// would refuse a retry as a mismatch.
 fn strict_view(
     output: &PluginOutput,
     parts: &[Part],
@@ -101,6 +106,8 @@ impl PluginOutput {
     }
 }
 
+/// Reads the values of the fingerprint. The parts in `body` come from `body_of`, which may be decompressed or
+/// parsed differently. All others come from `head_of`.
 fn resolve(
     rule: &FingerprintRule,
     body: &[Part],
@@ -132,7 +139,7 @@ fn body_parts(by_route: Part, key: &KeySource) -> Vec<Part> {
 
 /// How the body is compared if the key is derived from the parts in `key`.
 fn body_parts_for_key(by_route: &Part, key: &[Part]) -> Vec<Part> {
-    let whole = |part: &&Part| {
+    let is_whole_body = |part: &&Part| {
         matches!(
             part,
             Part::BodyBytes
@@ -142,7 +149,7 @@ fn body_parts_for_key(by_route: &Part, key: &[Part]) -> Vec<Part> {
                 | Part::FormWithout(_)
         )
     };
-    let bodies: Vec<Part> = key.iter().filter(whole).cloned().collect();
+    let bodies: Vec<Part> = key.iter().filter(is_whole_body).cloned().collect();
     if bodies.iter().any(|part| implies(part, by_route)) {
         return vec![by_route.clone()];
     }

@@ -1,14 +1,15 @@
-//! Tells apart the guests for whom a machine acts, as when a storefront sends its own token with each guest's cookie.
+//! Separates the records of the *guests* for whom a *machine* acts. For example, a storefront (the machine) sends
+//! its own JWT together with each guest's cookie.
 //!
-//! The other entries of `scope_fallback` narrow the identity of a machine token, as a tenant narrows that of a user.
-//! They never narrow a user's, because a user's cookies may change between two attempts. A machine whose token
-//! has `sub` is in between: only its keys that are made from content are narrowed, because it chooses its own keys as
-//! a user does.
+//! For a machine token, the entries of `scope_fallback` other than `Authorization` become part of the identity, as
+//! a tenant does for a user. They never become part of a user's identity, because a user's cookies may change
+//! between two attempts. A machine whose token has `sub` is in between: the entries count only for keys that are
+//! derived from content, because it chooses its own keys as a user does.
 //!
-//! 0.6.0 has one *common* record for all guests, and so has 0.7.0 for a machine with `sub`.
-//! An execution also reserves that one, and marks it, so those releases replay it and the next guest continues without
-//! it. A request without any of those entries is narrowed too. Otherwise it would leave the common record unmarked, and
-//! every guest would get its response.
+//! Release 0.6.0 has one *common* record for all guests, and so has 0.7.0 for a machine with `sub`. An execution
+//! also reserves the common record, and marks its owner token. Those releases then replay it, while this one
+//! ignores it for the next guest. A request without any of those entries gets a separate identity too. Otherwise
+//! it would leave the common record unmarked, and every guest would get its response.
 
 use oncegate_core::Framer;
 use oncegate_plugin_host as plugin_host;

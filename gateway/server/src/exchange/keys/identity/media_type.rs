@@ -1,7 +1,8 @@
 //! Finds the format in which `fingerprint.mode = "media-type"` reads a body.
 //!
-//! A format makes different bytes equal. That is safe only if every server reads them alike, so a body
-//! with any doubt has no format, and counts by its bytes. At worst its retry is refused.
+//! Parsing lets different bytes get the same fingerprint, such as JSON with other whitespace. That is safe only if
+//! every server reads them alike. So in any doubt a body has no format, and is compared byte by byte. At worst its
+//! retry is refused.
 
 use http::HeaderMap;
 use http::header::CONTENT_TYPE;

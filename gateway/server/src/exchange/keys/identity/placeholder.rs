@@ -3,7 +3,7 @@
 //! All signed-out visitors of an application send the same placeholder. A key that is made from content would give
 //! them each other's responses, so such a request has no caller. A random key keeps them apart by itself.
 
-/// What a request lacks that has only placeholders.
+/// Completes the sentence "The request has no …" if all its credentials are placeholders.
 pub(super) const MISSING: &str = "real credential (it has only a placeholder such as `null`)";
 
 /// What JavaScript, Java, Python, Swift, Objective-C and Go make of a missing or unawaited value.

@@ -1,4 +1,4 @@
-//! Runs a route's key plugins in order.
+//! Runs a route's key plugins in order, until one of them finds the request's idempotency key.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -29,13 +29,14 @@ pub(crate) enum NoKey {
     Failed(Problem),
 }
 
-/// Whether a retry may not have this failure of a plugin.
+/// Whether this failure of a plugin is temporary, so that a retry may succeed.
 pub(crate) fn is_transient(problem: &Problem) -> bool {
     matches!(problem, Problem::Overloaded) || problem.reason() == DeriveError::TimedOut.code()
 }
 
-/// Whether these plugins have this failure for every attempt of a request, at every gateway. That is not so for a
-/// limit, which gateways may set differently, nor for an instance that remembers earlier requests.
+/// Whether these plugins fail in this way for every attempt of a request, at every gateway. That is not so if they
+/// exceeded a limit, which gateways may set differently, or if an instance is reused and so remembers earlier
+/// requests.
 pub(crate) fn fails_every_time(context: &Context, plugins: &[String], problem: &Problem) -> bool {
     let mut specs = plugins.iter().filter_map(|name| context.generation.policy.plugins.get(name));
     let is_stateless =
@@ -84,7 +85,8 @@ pub(crate) async fn run_plugins(
     let is_no_form = only_forms && !is_form_submission(&view.headers);
     let mut body_error = None;
     for (position, name) in plugins.iter().enumerate() {
-        // Its key would not count, and a large upload would be buffered or refused for it.
+        // With `only_forms`, this plugin's key would be ignored for such a request. Skip the plugin, so that a
+        // large upload is not buffered or refused for its sake.
         if is_no_form && loaded.policy().properties_of(name).is_skipped_without_form {
             continue;
         }
@@ -108,6 +110,7 @@ pub(crate) async fn run_plugins(
         let took = began.elapsed();
         observe(PluginCall { plugin: name, view: &view, result: &result, took });
         match result {
+            // A read, or a request that `only_forms` excludes, is protected only by a key that the client sent.
             Ok(decision) if (is_read || is_no_form) && imposes_key(&decision) => {}
             Ok(Decision::Track(tracking)) => {
                 return Ok(PluginOutput::new(position, tracking, view));

@@ -1,7 +1,8 @@
-//! The safe methods that RFC 9110 does not define, such as QUERY and PROPFIND.
+//! Recognises reads with a safe method that RFC 9110 does not define, such as QUERY and PROPFIND.
 //!
-//! They pass unless the route lists them or the client sends a key. Unlike GET they still go through the
-//! guard's authentication and plugins, because some upstreams run a handler for any method.
+//! They are forwarded without a record, unless the route lists their method or the client sends a key. Unlike GET
+//! they still go through the route's authentication and plugins, because some upstreams run a handler for any
+//! method.
 
 use http::HeaderMap;
 use oncegate_http::hops::overrides_method;

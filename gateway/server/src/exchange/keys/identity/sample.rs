@@ -1,4 +1,5 @@
-//! How a route tells sample requests apart, so that `oncegate plugin` agrees with the request path.
+//! Computes the fingerprint and the caller of a sample request for `oncegate plugin`. It uses the code that serves
+//! requests, so both agree on which requests are the same.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Tells the submission of an HTML form from the call of a script, for `only_forms`.
+//! Tells the submission of an HTML form from a request that a page's script makes. A route with `only_forms`
+//! derives keys only for the former.
 //!
 //! A script may repeat a call on purpose, as in "star, unstar, star". A derived key would drop the
 //! third call.
@@ -8,7 +9,7 @@ use http::{HeaderMap, HeaderName};
 
 const FORM_TYPES: [&str; 2] = ["application/x-www-form-urlencoded", "multipart/form-data"];
 
-/// The marks of htmx, jQuery, Next.js and Turbo.
+/// The headers that htmx, jQuery, Next.js and Turbo add to their requests.
 const SCRIPT_HEADERS: [&str; 4] =
     ["hx-request", "x-requested-with", "next-action", "x-turbo-request-id"];
 
@@ -29,7 +30,7 @@ pub(super) fn is_form_submission(headers: &HeaderMap) -> bool {
 fn is_of_script(headers: &HeaderMap) -> bool {
     let is_browser =
         headers.contains_key(ORIGIN) && text(headers, &USER_AGENT).starts_with("Mozilla/");
-    // The Fetch standard gives a navigation these among its types, and a script only the second.
+    // By the Fetch standard, `Accept` has both of these types in a navigation, and only the second for a script.
     let asks_for_page =
         ["application/xhtml+xml", "*/*"].iter().all(|kind| text(headers, &ACCEPT).contains(kind));
     SCRIPT_HEADERS.iter().any(|name| headers.contains_key(*name))

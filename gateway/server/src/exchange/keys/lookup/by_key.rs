@@ -1,4 +1,7 @@
-//! Finds the identities of a key that an operator searches for, and the digests of a caller.
+//! Computes identities and caller digests from a key or a scope value that an operator has entered, so that
+//! records can be found without the original request.
+//!
+//! It builds a minimal request with that value, and runs the usual derivation on it.
 
 use std::sync::Arc;
 
@@ -16,9 +19,9 @@ use crate::exchange::keys::identity::{
 use crate::records::overload::ScopeDigest;
 use crate::rules::auth::MACHINE_PREFIX;
 
-/// The identities of a request with this key and scope value, the current one first. It assumes
-/// that the caller has no tenant, and that the route's plugins add nothing to the scope. The error completes the sentence "The scope
-/// must …".
+/// The identities of a request with this key and scope value, the current one first. It assumes that the caller
+/// has no tenant, and that the route's plugins add nothing to the scope. The error completes the sentence "The
+/// scope must …".
 pub(crate) fn identities_for_key(
     settings: DerivationSettings<'_>,
     route: &Route,
@@ -49,8 +52,9 @@ pub(crate) fn identities_for_key(
     }
 }
 
-/// The digests by which labels name the caller with this scope value under `rule`. Empty if the value
-/// does not fit the rule. It assumes that the plugins add nothing to the scope.
+/// The digests of the caller with this scope value under `rule`, as they appear in the labels (the searchable
+/// metadata) of records. Empty if the value does not fit the rule. It assumes that the plugins add nothing to the
+/// scope.
 ///
 /// The scope of 0.2.0 is left out: several callers may share it, and no label has it.
 pub(crate) fn callers_for_scope(
@@ -72,7 +76,8 @@ pub(crate) fn callers_for_user(
     callers_of(settings, rule, views)
 }
 
-/// Whether a request can have a credential and still belong to another caller than that credential alone gives.
+/// Whether the rule can combine several credentials into one caller. One credential alone then does not find all
+/// records of the requests that carried it.
 pub(crate) fn combines_credentials(settings: DerivationSettings<'_>, rule: KeyRule<'_>) -> bool {
     let fallback = fallback_of(settings, rule);
     let has_two = |source: &ScopeSource| source.header().is_some() && source.cookie().is_some();
@@ -91,6 +96,7 @@ fn callers_of(
     rule: KeyRule<'_>,
     views: Vec<plugin_host::Request>,
 ) -> Vec<ScopeDigest> {
+    // The digest of the caller does not depend on the key.
     let tracking = tracking_of(&Key::parse("any").expect("a valid key"));
     let mut callers = Vec::new();
     for view in views {

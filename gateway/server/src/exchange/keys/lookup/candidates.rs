@@ -1,5 +1,8 @@
-//! The identities and fingerprints of a request: for each plugin output, each secret and each
-//! release.
+//! Lists the *candidates* of a request: the identities under which it may have a record, each with its
+//! fingerprint.
+//!
+//! There can be one for each plugin output, each fingerprint secret and each release of the gateway. Equal
+//! identities are merged, and the list becomes the `Plan`, whose fields explain most of those here.
 
 use std::time::SystemTime;
 
@@ -45,7 +48,8 @@ pub(super) struct Candidates {
     has_optional_scope: bool,
     /// The identity of a webhook without its endpoint. Operators search by it.
     searched_as: Option<Identity>,
-    /// Whether 0.2.0 must not use superseded records for which it would forward another key.
+    /// Whether to lock the superseded records for which an earlier release would forward another key. That release
+    /// then refuses a retry. See `PlannedRecord::lock`.
     locks_superseded: bool,
     receipts: Option<Box<Receipts>>,
 }
@@ -73,12 +77,13 @@ pub(super) fn of_one(context: &Context, output: PluginOutput) -> Result<Identiti
                 .then(|| Box::new(Receipts::of_one(context, &output, None)));
             let rule_output = RuleOutput { rule, output, source: Source::Plugins };
             let derivations = with_earlier_releases(settings, &rule_output, current);
-            let mut all = Candidates { receipts, ..Candidates::default() };
-            all.add_output(context, settings, true, &rule_output, derivations);
-            return Ok(all.finish());
+            let mut candidates = Candidates { receipts, ..Candidates::default() };
+            candidates.add_output(context, settings, true, &rule_output, derivations);
+            return Ok(candidates.finish());
         }
     };
-    // A scope that is a name always differs in 0.1.0, so this one has `Access::Owner`.
+    // A scope that is only the name of a signing key always differs in 0.1.0, and was handled above. So only the
+    // owner can reach this record.
     let release = Compat::Current;
     let strategy = Strategy::Reserve;
     let access = Access::Owner;
@@ -98,23 +103,23 @@ pub(super) fn of_one(context: &Context, output: PluginOutput) -> Result<Identiti
 pub(super) fn of_all(context: &Context, outputs: RuleOutputs<'_>) -> Identities {
     let receipts =
         context.guard().receipts.then(|| Box::new(Receipts::of_all(context, &outputs.list)));
-    let mut all = Candidates { no_key: outputs.no_key, receipts, ..Candidates::default() };
-    all.is_never_a_repeat = outputs.is_never_a_repeat;
+    let mut candidates = Candidates { no_key: outputs.no_key, receipts, ..Candidates::default() };
+    candidates.is_never_a_repeat = outputs.is_never_a_repeat;
     for rule_output in &outputs.list {
         for (secret, is_current) in secrets(context, &rule_output.output) {
             let settings = derivation_settings(context, secret);
             let derivations = release_derivations(settings, rule_output);
-            all.add_output(context, settings, is_current, rule_output, derivations);
+            candidates.add_output(context, settings, is_current, rule_output, derivations);
         }
     }
-    all.finish()
+    candidates.finish()
 }
 
 /// Adds each fingerprint that a record of these outputs may have, with its identity.
 pub(super) fn add_fingerprints(
     context: &Context,
     outputs: &RuleOutputs<'_>,
-    all: &mut Vec<(Identity, Fingerprint)>,
+    found: &mut Vec<(Identity, Fingerprint)>,
 ) {
     let limit = context.guard().max_body;
     for rule_output in &outputs.list {
@@ -138,8 +143,8 @@ pub(super) fn add_fingerprints(
             {
                 for fingerprint in &fingerprints {
                     let pair = (derived.derivation.identity, *fingerprint);
-                    if !all.contains(&pair) {
-                        all.push(pair);
+                    if !found.contains(&pair) {
+                        found.push(pair);
                     }
                 }
             }
@@ -170,7 +175,9 @@ impl Candidates {
     ) {
         let RuleOutput { rule, output, source } = rule_output;
         for derived in derivations {
-            match derived.and_then(|one| candidate(context, settings, *rule, output, one)) {
+            match derived
+                .and_then(|derivation| candidate(context, settings, *rule, output, derivation))
+            {
                 Ok(new) if *source == Source::Credential => self.add_credential(new),
                 Ok(mut new) => {
                     new.planned.is_by_other_caller = *source == Source::EarlierTenant;
@@ -214,33 +221,36 @@ impl Candidates {
         self.list.sort_by_key(|candidate| candidate.strategy == Strategy::Reserve);
         let has_record = |candidate: &Candidate| candidate.strategy != Strategy::Reserve;
         // Forward the key that the upstream has already seen, or gets from other gateways.
-        let keyed = self.list.iter().find(|one| has_record(one) || one.release == Compat::Current);
-        let Some(key) = keyed.map(|candidate| candidate.key.clone()) else {
+        let key_source = self
+            .list
+            .iter()
+            .find(|candidate| has_record(candidate) || candidate.release == Compat::Current);
+        let Some(key) = key_source.map(|candidate| candidate.key.clone()) else {
             return Err(self.no_key.unwrap_or(NoKey::Refused(Problem::Internal)));
         };
-        let at = self.list.iter().position(|one| Some(one.planned.identity) == self.primary);
-        let at = at.unwrap_or(0);
-        let is_derived = self.list[at].is_derived;
-        let planned = |one: &Candidate| {
-            let is_earlier =
-                one.release == Compat::WITH_FROZEN_PLUGINS || one.planned.superseded.is_some();
-            let had_other_key = is_earlier && one.key != key;
-            let mut planned = PlannedRecord { had_other_key, ..one.planned };
+        let primary_index =
+            self.list.iter().position(|candidate| Some(candidate.planned.identity) == self.primary);
+        let primary_index = primary_index.unwrap_or(0);
+        let is_derived = self.list[primary_index].is_derived;
+        let planned = |candidate: &Candidate| {
+            let is_earlier = candidate.release == Compat::WITH_FROZEN_PLUGINS
+                || candidate.planned.superseded.is_some();
+            let had_other_key = is_earlier && candidate.key != key;
+            let mut planned = PlannedRecord { had_other_key, ..candidate.planned };
             if self.locks_superseded && planned.is_superseded_with_other_key() {
                 planned.lock();
             }
             planned
         };
         let mut before: Vec<PlannedRecord> = self.list.iter().map(planned).collect();
-        let after = before.split_off(at + 1);
-        let primary = before.remove(at);
+        let after = before.split_off(primary_index + 1);
+        let primary = before.remove(primary_index);
         let mut plan = Plan::single(key, is_derived, primary);
         plan.is_never_a_repeat = self.is_never_a_repeat;
         (plan.holds_unknown, plan.protected_until) = (self.holds_unknown, self.protected_until);
-        let is_narrowed = self
-            .list
-            .iter()
-            .any(|one| one.release == Compat::WITH_CUT_KEY_NAMES && !has_record(one));
+        let is_narrowed = self.list.iter().any(|candidate| {
+            candidate.release == Compat::WITH_CUT_KEY_NAMES && !has_record(candidate)
+        });
         if self.has_optional_scope {
             plan.mark = TokenSuffix::OptionalScope { is_narrowed };
         } else if is_narrowed {
@@ -273,8 +283,9 @@ impl Candidates {
         }
     }
 
-    /// Adds the record of a user's credential. If an overlap has listed it, it gets the mark, and moves behind the
-    /// user's own record: of two attempts that race, the one that executes must hold both.
+    /// Adds the record that has the user's credential as its caller. If an overlap has already listed that
+    /// identity, it is marked as superseded and moves behind the user's own record: of two attempts that race, the
+    /// one that executes must hold both.
     fn add_credential(&mut self, mut new: Candidate) {
         let same = self.list.iter().position(|old| old.planned.identity == new.planned.identity);
         if let Some(old) = same.map(|at| self.list.remove(at)) {
@@ -285,16 +296,18 @@ impl Candidates {
         self.list.push(new);
     }
 
-    /// Takes note of an identity by this release and the current secret.
+    /// Notes an identity that this release computes with the current secret. If it comes from the current plugins,
+    /// it becomes the primary one.
     fn set_primary(&mut self, context: &Context, rule_output: &RuleOutput<'_>, identity: Identity) {
         let RuleOutput { rule, output, source } = rule_output;
         match source {
             Source::Plugins => {
                 self.primary = Some(identity);
-                // The route's own rule comes last.
+                // The route's own rule comes last, and resets this to `None`.
                 self.protected_until =
                     rule.old.and_then(|old| self.protected_until.max(Some(old.until)));
-                // The upstream recognises a retry by its key, and may have got that of other plugins.
+                // The upstream recognises a retry by its key, and may have got another key from the other plugins.
+                // So an unknown outcome must not be retried.
                 self.holds_unknown |= rule.plugins != context.guard().plugins;
                 self.has_optional_scope = optional_scope::is_set(context, rule.plugins, output);
                 self.replaces_unsettled = replaces_unsettled(context, *rule, output);
@@ -376,8 +389,8 @@ fn derivation_settings<'a>(
     }
 }
 
-/// Anybody can send a webhook with a guessed id. If the route retries after an unknown outcome,
-/// such a request must not block the real event.
+/// Whether the request may replace another one that has its key and no final response. Anybody can send a webhook
+/// with a guessed id. If the route retries after an unknown outcome, such a request must not block the real event.
 fn replaces_unsettled(context: &Context, rule: KeyRule<'_>, output: &PluginOutput) -> bool {
     context.guard().on_unknown == OnUnknown::Retry && is_webhook(context, rule, output)
 }

@@ -1,4 +1,5 @@
-//! Decides what a record means for a request, if either of them may come from an impostor.
+//! Decides what an existing record means for a request, if the record may belong to another caller or either of
+//! them may come from an impostor.
 //!
 //! The gateway verifies no signature in a scope header, and that of a webhook only if the policy
 //! says so. An impostor can therefore reach the identity of another caller's request. The impostor
@@ -21,7 +22,7 @@ const SIGNATURE_REFUSED: [u16; 3] = [400, 401, 403];
 /// What to do about a record that refused the reservation.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Action {
-    /// Use this verdict.
+    /// Respond by this verdict of the store.
     Answer(ReserveVerdict),
     /// The operation has ended, but the caller is not proved to be its owner.
     Withhold,
@@ -46,7 +47,8 @@ pub(crate) fn needs_record(plan: &Plan, planned: &PlannedRecord, verdict: &Reser
             || planned.superseded.is_some())
 }
 
-/// `verdict` refused the reservation. `record` was read from the store at about `now`.
+/// Decides what to do after the store refused the reservation with `verdict`. `record` was read from the store at
+/// about `now`. Suffixes of its owner token tell which other records its creator has: see `base/owner.rs`.
 pub(crate) fn judge(
     plan: &Plan,
     planned: &PlannedRecord,
@@ -59,7 +61,7 @@ pub(crate) fn judge(
         let reason = UnknownReason::Unreadable;
         return Action::Answer(ReserveVerdict::Unknown { reason, answer: None });
     }
-    // The record's creator has a record by today's rule too, and that one decides.
+    // If the record's creator also has a record under the current rule, that one decides.
     let has_other_record = match planned.is_by_other_caller {
         true => owner::is_superseded(&record.claim.owner),
         false => owner::is_by_corrected_rule(&record.claim.owner),
@@ -68,23 +70,27 @@ pub(crate) fn judge(
     if planned.superseded.is_some() && (has_other_record || is_of_a_guest) {
         return match (planned.has_common_receipt(plan), verdict) {
             (false, _) => Action::Skip,
-            // The guest who has sent it may take it over.
+            // Guests share this receipt. Report the unknown outcome, so that the guest who sent the request can
+            // take the record over.
             (true, ReserveVerdict::Unknown { reason, .. }) => {
                 Action::Answer(ReserveVerdict::Unknown { reason, answer: None })
             }
             (true, _) => mismatch(plan, record, now),
         };
     }
+    // An identified user made this record, and this request has only the credential. See `credentials.rs`.
     if plan.may_be_held_by_user && owner::is_superseded(&record.claim.owner) {
         return Action::Withhold;
     }
+    // A request of some account or tenant made this record, so its response is not this caller's.
     if may_be_held(plan) && owner::is_superseded(&record.claim.owner) {
         return Action::Answer(ReserveVerdict::Mismatch);
     }
+    // Whether the scope is only the name of a signing key, which an impostor can send too.
     let is_by_name = planned.access != Access::Owner;
     let is_mismatch = verdict == ReserveVerdict::Mismatch;
-    // A request with exactly the same credential never gets here: it has found its own record
-    // first.
+    // A record of a refused signature is replaced. A request with exactly the same credential never gets here: it
+    // has found its own record first.
     let is_refusal = |status: u16| match is_mismatch {
         true => (400..500).contains(&status),
         false => SIGNATURE_REFUSED.contains(&status),
@@ -96,6 +102,7 @@ pub(crate) fn judge(
     if planned.access == Access::SharedName && owner::is_narrowed(&record.claim.owner) {
         return Action::Skip;
     }
+    // If the scope is only a name and the key is derived, an impostor needs no secret to reach the response.
     let may_see =
         is_callers(plan, planned, record) && planned.access != Access::Name { has_sent_key: false };
     match verdict {

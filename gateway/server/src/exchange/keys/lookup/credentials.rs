@@ -1,8 +1,10 @@
-//! The record of a user's credential, on a route with an authenticator and `scope_fallback`.
+//! Plans a second record for a signed-in user, with the user's credential as the caller. This is for routes with
+//! an authenticator and `scope_fallback`, where a credential that identifies no user (it is *nobody's*) is a
+//! caller by itself.
 //!
 //! A credential can be a user's in one attempt and nobody's in the next, as when it is revoked, and the API may
-//! still accept it. So a user's execution also holds the record that the credential has as its own caller, and
-//! marks it as [superseded](super::superseded):
+//! still accept it. So a user's execution also reserves the credential's record, and marks its owner token as
+//! [superseded](super::superseded):
 //!
 //! | the credential's record | the user's request | the request in which nobody is found |
 //! |---|---|---|
@@ -24,7 +26,7 @@ use crate::exchange::keys::identity::{CallerDetails, CredentialRole, PluginOutpu
 use crate::exchange::request::context::Context;
 use crate::rules::auth::identification::{has_unlisted, is_sent};
 
-/// Whether [`add`] may add an output.
+/// Whether the request also reserves the record of its credential, so that [`add`] may add an output.
 pub(super) fn are_held(caller: &CallerDetails) -> bool {
     matches!(caller.credential, CredentialRole::OfUser)
 }
@@ -37,7 +39,7 @@ pub(super) fn add(context: &Context, caller: &CallerDetails, list: &mut Vec<Rule
         return;
     }
     let guard = context.guard();
-    let mut held = Vec::new();
+    let mut added = Vec::new();
     for RuleOutput { rule, output, source } in list.iter() {
         // The scope of an overlap may be the credential itself. Its record needs the mark too.
         let is_by_credential =
@@ -46,14 +48,14 @@ pub(super) fn add(context: &Context, caller: &CallerDetails, list: &mut Vec<Rule
             let view = output.view.with_route(&output.view.route);
             let view = Arc::new(plugin_host::Request { principal: None, ..view });
             let output = PluginOutput::new(output.plugin, output.tracking.clone(), view);
-            held.push(RuleOutput { rule: *rule, output, source: Source::Credential });
+            added.push(RuleOutput { rule: *rule, output, source: Source::Credential });
         }
     }
-    list.extend(held);
+    list.extend(added);
 }
 
-/// Whether the policy of an old rule has refused such a request: its authenticator finds no user in a credential that
-/// its fallback does not list.
+/// Whether the earlier policy would have refused this request, so that it has no record under `old`. That is so if
+/// the old authenticator finds no user in a credential that the old fallback does not list.
 pub(super) fn was_refused_under(
     old: &OldKeys,
     context: &Context,
@@ -64,8 +66,9 @@ pub(super) fn was_refused_under(
     method.is_some_and(|method| has_unlisted(method, headers, old.fallback()))
 }
 
-/// During an overlap, one rule may verify a user while another one falls back to a credential that many users share,
-/// such as the key of their app. That record is then held like the record of the user's own credential.
+/// During an overlap (while earlier key settings are still in use), one rule may verify a user while another one
+/// falls back to a credential that many users share, such as the key of their app. This function marks the
+/// fallback's record like that of the user's own credential.
 ///
 /// That needs a record of the user with the same key, which is kept for as long as the route promises. Otherwise a
 /// retry may find only the fallback's record, which must then decide.
@@ -80,9 +83,11 @@ pub(super) fn mark_shared_fallbacks(
         return;
     };
     let retention = context.guard().retention;
-    let lasts = |old: &OldKeys| old.retention.is_none_or(|own| own >= retention);
-    let of_users =
-        list.iter().filter(|listed| is_of_user(listed) && listed.rule.old.is_none_or(lasts));
+    let is_kept_long_enough =
+        |old: &OldKeys| old.retention.is_none_or(|old_retention| old_retention >= retention);
+    let of_users = list
+        .iter()
+        .filter(|listed| is_of_user(listed) && listed.rule.old.is_none_or(is_kept_long_enough));
     let keys_of_users: Vec<_> = of_users.map(|listed| listed.output.tracking.key.clone()).collect();
     for RuleOutput { rule, output, source } in list.iter_mut() {
         let falls_back = match rule.scope {

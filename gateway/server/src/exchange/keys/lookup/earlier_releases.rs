@@ -1,4 +1,5 @@
-//! The plugin outputs with which earlier releases have stored a request. Today's rule needs none of this.
+//! Runs the key plugins as earlier releases of the gateway did, so that a retry finds a record that one of them
+//! has stored. The current derivation of keys needs none of this.
 //!
 //! 0.2.0 and 0.3.0 read some bodies in another way ([`superseded`]). 0.1.0 had other versions of some built-in
 //! plugins, and gave plugins a compressed body as it was sent.
@@ -14,7 +15,7 @@ use super::superseded;
 use crate::exchange::keys::identity::{Compat, NoKey, PluginOutput, is_transient, run_plugins};
 use crate::exchange::request::context::Context;
 
-/// What today's plugins make of a request under one rule.
+/// The result of the current plugins for a request, under one key rule.
 pub(super) struct Today<'a> {
     pub(super) rule: KeyRule<'a>,
     /// Empty if they find no key.
@@ -51,8 +52,8 @@ pub(super) async fn add_outputs<'a>(
     if differs_in_0_1(context, called, &view)
         && let Some(output) = run(context, rule, &view, Compat::WITH_FROZEN_PLUGINS).await?
     {
-        // A built-in plugin that bypasses such requests only since 0.1.0 must not hide the client's
-        // key.
+        // If a built-in plugin bypasses this request now but did not in 0.1.0, a key that the client sent still
+        // protects it.
         let is_hidden = is_bypassed && !output.is_derived() && has_frozen(context, called);
         let source = if is_hidden { Source::Plugins } else { Source::Frozen };
         outputs.push(RuleOutput { rule, output, source });

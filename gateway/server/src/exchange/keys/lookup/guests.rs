@@ -1,4 +1,8 @@
-//! The record that 0.6.0 has for all guests of a machine. It is reserved after the guest's own one.
+//! Handles the *common* record that release 0.6.0 has for all guests of a machine.
+//!
+//! A *machine*, such as a storefront, sends its own token with each guest's cookie (see `identity/machine.rs`).
+//! Each guest now has a record of its own, and the common record is reserved after it. A suffix of the owner token
+//! (a *mark*) tells who made the common record:
 //!
 //! | the common record | the request |
 //! |---|---|
@@ -12,7 +16,7 @@ use super::plan::{Plan, PlannedRecord};
 use crate::base::owner::TokenSuffix;
 
 impl PlannedRecord {
-    /// Makes it the common record. One that is superseded for another reason keeps that mark.
+    /// Makes this the common record. If it is already superseded for another reason, it keeps that mark.
     pub(super) fn share_among_guests(&mut self, is_derived: bool, has_optional_scope: bool) {
         self.is_of_all_guests = true;
         if self.superseded.is_none() {
@@ -29,8 +33,8 @@ impl PlannedRecord {
         self.is_of_all_guests && !matches!(self.superseded, Some(TokenSuffix::Superseded { .. }))
     }
 
-    /// Whether the upstream cannot tell apart the guests who share it. With a key that is made from content, each
-    /// execution has a receipt of its own.
+    /// Whether the guests who share this record also share a receipt, so that the upstream cannot tell them apart.
+    /// That is not so with a key that is derived from content, where each execution has a receipt of its own.
     pub(super) fn has_common_receipt(&self, plan: &Plan) -> bool {
         self.has_receipt_of_guests()
             && plan.receipts.as_ref().is_some_and(|receipts| receipts.of_ids().next().is_some())

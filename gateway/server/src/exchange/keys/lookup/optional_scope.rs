@@ -1,12 +1,15 @@
-//! The records from before a plugin got its `optional_scope`. Adding that setting needs no overlap.
+//! Finds the records from before a plugin got its `optional_scope`, so that adding that setting needs no overlap
+//! (a period in which the policy keeps the old key settings).
 //!
-//! Until then, all accounts of a caller had one identity for a key: the *common* one. A request that names no
-//! account still has it, and marks its record. A request for an account looks there first, and takes only an
-//! unmarked record for its own.
+//! The setting adds an optional value, such as an account, to the scope.
 //!
-//! While gateways without the setting may be serving, it reserves the common identity too, as a
-//! [superseded](super::superseded) record. Always doing that would store each answer twice, and take the key from
-//! the request without an account.
+//! Without it, all accounts of a caller have one identity for a key: the *common* one. A request that names no
+//! account still has that identity, and marks the owner token of its record. A request for an account looks there
+//! first, and accepts only an unmarked record as its own.
+//!
+//! While gateways without the setting may be serving, a request for an account reserves the common identity too,
+//! as a [superseded](super::superseded) record. Always doing that would store each response twice, and take the
+//! key from the request without an account.
 
 use oncegate_policy::routes::KeyRule;
 
@@ -23,13 +26,15 @@ pub(super) fn is_set(context: &Context, plugins: &[String], output: &PluginOutpu
 pub(super) fn common_output<'a>(
     context: &Context,
     rule: KeyRule<'a>,
-    own: &PluginOutput,
+    current: &PluginOutput,
 ) -> Option<RuleOutput<'a>> {
-    let properties = context.generation.policy.properties_of(&rule.plugins[own.plugin]);
-    let required = properties.optional_scope.as_ref()?.required_parts;
-    let optional = own.tracking.scope.len().checked_sub(required).filter(|count| *count > 0)?;
-    let mut output = own.clone();
-    output.tracking.scope.drain(..optional);
+    let properties = context.generation.policy.properties_of(&rule.plugins[current.plugin]);
+    let required_count = properties.optional_scope.as_ref()?.required_parts;
+    let optional_count =
+        current.tracking.scope.len().checked_sub(required_count).filter(|count| *count > 0)?;
+    let mut output = current.clone();
+    // The optional parts come first in the scope.
+    output.tracking.scope.drain(..optional_count);
     let source = match may_be_missing_elsewhere(context) {
         true => Source::Superseded,
         false => Source::WithoutOptionalScope,

@@ -1,5 +1,8 @@
-//! Collects the plugin outputs for a request: by the route's rule and by its overlaps, from the
-//! current plugins and from those of earlier releases.
+//! Collects all *plugin outputs* for a request. An output says which key a plugin found, and each may lead to a
+//! record.
+//!
+//! The plugins run under the route's *rule* (its key settings), and under each *overlap* (an earlier rule that is
+//! still in use after a policy change). The plugins of earlier releases run too, where they differ.
 
 use std::sync::Arc;
 
@@ -82,8 +85,8 @@ pub(super) fn is_only_output(input: Input<'_>, output: &PluginOutput) -> bool {
         && !earlier_releases::may_differ(context, called, view, output)
 }
 
-/// `output` is from the current plugins, by the route's own rule. A plugin failure fails the
-/// request, if another gateway may have found a key in it.
+/// Lists all outputs. `output` is that of the current plugins under the route's own rule. If a plugin fails where
+/// another gateway may have found a key, the request fails.
 pub(super) async fn all<'a>(
     input: Input<'a>,
     output: Result<PluginOutput, NoKey>,
@@ -111,8 +114,8 @@ pub(super) async fn all<'a>(
             true => output.clone(),
             false => purpose.run(context, old.rule(), &old_view).await,
         };
-        // It has failed for the first attempt too, so that left no record. Otherwise a faulty build would go on
-        // refusing requests after its replacement.
+        // The old plugin failed for the first attempt too, so there is no record under this rule. Without this
+        // check, a faulty build of a plugin would go on refusing requests after it was replaced.
         if matches!(&output, Err(NoKey::Failed(why)) if fails_every_time(context, &old.plugins, why))
         {
             continue;
@@ -125,6 +128,7 @@ pub(super) async fn all<'a>(
     let mut no_key = output.as_ref().err().cloned();
     let outputs = by_rule(context, rule, view, output).await?;
     list.extend(tenants::apply(context, rule, &caller.tenant, outputs));
+    // Only the authenticator of an overlap accepts the credential, so only the records of its user count.
     if caller.refusal_without_record.is_some() {
         list.retain(|listed| listed.output.view.principal.is_some());
         no_key = Some(NoKey::Unprotected(PassReason::MissingScope));

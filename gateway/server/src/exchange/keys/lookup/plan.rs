@@ -1,4 +1,7 @@
-//! The result of the look-up: the records that an execution must hold, and the key that goes upstream.
+//! The *plan* of a request: the records that it must reserve before it executes, and the key that goes upstream.
+//!
+//! Usually there is one record. There are more if an earlier release, or an *overlap* (earlier key settings that
+//! are still in use after a policy change), gives the request another identity. See `lookup.rs`.
 
 use std::time::{Duration, SystemTime};
 
@@ -25,30 +28,33 @@ pub(crate) struct Plan {
     pub(crate) has_earlier_record: bool,
     /// Whether the request may replace another one that has its key and no final answer.
     pub(crate) replaces_unsettled: bool,
-    /// Whether it has a key by an overlap from before the route got `only_consecutive`, which then does not apply.
+    /// Whether the request has a key under an overlap from before the route got `only_consecutive`. That setting
+    /// then does not apply, so the request never counts as a deliberate repeat.
     pub(crate) is_never_a_repeat: bool,
-    /// Whether it must not run again after an unknown outcome, whatever the route says.
+    /// Whether the request must not run again after an unknown outcome, whatever the route says.
     pub(crate) holds_unknown: bool,
-    /// If only overlaps find its key and caller: the end of the last one.
+    /// If only overlaps find the request's key and caller: when the last of them ends.
     pub(crate) protected_until: Option<SystemTime>,
     /// Whether a request for a tenant may be holding the primary record. See [`super::tenants`].
     pub(crate) may_be_held_by_tenant: bool,
     /// Whether the caller is a credential, whose records a user may be holding. See [`super::credentials`].
     pub(crate) may_be_held_by_user: bool,
-    /// The mark in the owner tokens of its reservations.
+    /// The suffix for the owner tokens of its reservations, which tells the kind of key.
     pub(crate) mark: TokenSuffix,
-    /// On a route whose upstream keeps receipts.
+    /// The receipts to send, on a route whose upstream keeps receipts.
     pub(crate) receipts: Option<Box<Receipts>>,
-    /// The store has failed, and the route forwards then. Earlier records may be missing, so nothing is reserved.
+    /// Whether the store has failed, on a route that then forwards requests. Earlier records may be missing from
+    /// the plan, so nothing is reserved.
     pub(crate) is_without_store: bool,
     /// The fingerprints by all rules. Computed after the first mismatch.
     pub(crate) fingerprints: OnceCell<Vec<(Identity, Fingerprint)>>,
 }
 
-/// The receipts of a request's key.
+/// The receipts of a request's key. The upstream stores a *receipt* with its effect, and recognises a retry by it.
 #[derive(Default)]
 pub(crate) struct Receipts {
-    /// Those of the overlaps come first. Of those with one id, the first is sent, and the others are accepted too.
+    /// The receipts of the overlaps come first. If several have the same id, the first is sent, and the others are
+    /// accepted in a response too.
     pub(crate) list: Vec<Receipt>,
 }
 
@@ -67,9 +73,10 @@ impl Receipts {
 pub(crate) struct Receipt {
     pub(crate) id: Identity,
     pub(crate) digest: [u8; 32],
-    /// Set if the key is made from the content. After this time, it means a new operation.
+    /// Set if the key is derived from the content. After this time, the same content is a new operation.
     pub(crate) content_retention: Option<Duration>,
-    /// For a plugin's earlier key: its identities. It counts only if the plan has a record under one of them.
+    /// The identities of the key, if a plugin reports it as its earlier key. The receipt then counts only if the
+    /// plan has a record under one of them.
     pub(super) only_with: Vec<Identity>,
 }
 
@@ -85,7 +92,8 @@ pub(crate) struct PlannedRecord {
     pub(crate) access: Access,
     /// Whether an earlier release sent another key than [`Plan::key`] upstream for this record.
     pub(crate) had_other_key: bool,
-    /// If only earlier releases file the request here: the mark that replaces [`Plan::mark`].
+    /// Set if the record is reserved only for earlier releases or settings: the suffix that replaces
+    /// [`Plan::mark`].
     pub(crate) superseded: Option<TokenSuffix>,
     /// Whether it differs from the primary record only by its caller: by an earlier setting `tenant`, or because
     /// it is the record of the user's credential.

@@ -1,4 +1,5 @@
-//! Computes the receipts of a request from the outputs of its plugins, one for each rule of keys.
+//! Computes the receipts of a request from the outputs of its plugins, one for each key rule. The upstream stores
+//! a *receipt* together with its effect, and recognises a retry by it.
 //!
 //! A receipt is `ID.DIGEST`: the identity and the fingerprint, both as they would be without
 //! `secrets.fingerprint`. So it depends on no secret and on nothing in the store.
@@ -45,7 +46,8 @@ impl Receipts {
         receipts
     }
 
-    /// The outputs of earlier releases get none, because those sent no receipts.
+    /// For a request with several plugin outputs. The outputs of earlier releases get no receipt, because those
+    /// releases sent none.
     pub(super) fn of_all(context: &Context, outputs: &[RuleOutput<'_>]) -> Self {
         let mut receipts = Self::default();
         let mut content_retention = None;
@@ -86,7 +88,8 @@ impl Receipts {
         plan.receipts = (!self.list.is_empty()).then_some(self);
     }
 
-    /// Receipts from an overlap of the fingerprint alone have the old digest, and outlive the overlap.
+    /// Also accepts the digests under the fingerprint settings of the route's overlaps. If an overlap changed only
+    /// the fingerprint, its receipts have the old digest, and stay in the upstream after it has ended.
     fn accept_ended_overlap(&mut self, context: &Context, output: &PluginOutput) {
         let overlaps = context.route.old_keys(clock::wall);
         for (old, _) in overlaps.filter(|(old, _)| applies_to(old, &output.view)) {
@@ -133,6 +136,7 @@ fn identity(
     let namespace = &context.gateway.namespace;
     let policy = &context.generation.policy;
     let settings = DerivationSettings { namespace, policy, secret };
-    // Upstreams have the receipts of earlier releases, and a rollback sends those again.
+    // Compute the id as 0.6.0 does. Upstreams have the receipts of earlier releases, and after a rollback those
+    // are sent again.
     Some(derivation_of(settings, rule, output, Compat::WITH_MERGED_GUESTS).ok()?.identity)
 }

@@ -1,4 +1,5 @@
-//! The identities that earlier releases give a request, and how their records are used.
+//! Computes the identities that earlier releases of the gateway give a request, and decides how their records are
+//! used. With this, a retry finds its record during and after an upgrade.
 
 use oncegate_core::{Operation, Record};
 use oncegate_policy::routes::Guard;
@@ -10,7 +11,8 @@ use crate::exchange::keys::identity::{
     Compat, Derivation, DerivationError, DerivationSettings, ScopeBasis, derivation_of,
 };
 
-/// See [`super`]. Ordered from the weakest strategy to the strongest.
+/// How an identity is used: it is reserved only if it already has a record, or always. See [`super`]. Ordered from
+/// the weakest strategy to the strongest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Strategy {
     LookFirst(RecordFilter),
@@ -82,7 +84,7 @@ pub(super) fn with_earlier_releases(
     current: Result<Derivation, DerivationError>,
 ) -> Vec<Result<ReleaseDerivation, DerivationError>> {
     let RuleOutput { rule, output, source } = rule_output;
-    let read = |release, strategy, access| {
+    let derive_as = |release, strategy, access| {
         let derivation = derivation_of(settings, *rule, output, release)?;
         Ok(ReleaseDerivation { release, derivation, strategy, access })
     };
@@ -99,7 +101,7 @@ pub(super) fn with_earlier_releases(
     let mut today = match current {
         Ok(derivation) => ReleaseDerivation { release, derivation, strategy, access },
         // 0.1.0 accepted credentials that are refused today.
-        Err(why) => return vec![Err(why), read(Compat::V0_1, look_first, access)],
+        Err(why) => return vec![Err(why), derive_as(Compat::V0_1, look_first, access)],
     };
     let Derivation {
         identity,
@@ -118,7 +120,7 @@ pub(super) fn with_earlier_releases(
         // 0.1.0 gave such a sent key the identity of the derived key.
         let strategy =
             if imitates_derived { Strategy::LookFirst(RecordFilter::NotDerived) } else { strategy };
-        let earlier = read(Compat::V0_1, strategy, Access::Owner).ok();
+        let earlier = derive_as(Compat::V0_1, strategy, Access::Owner).ok();
         per_release
             .extend(earlier.filter(|earlier| earlier.derivation.identity != identity).map(Ok));
     }
@@ -126,10 +128,10 @@ pub(super) fn with_earlier_releases(
     if differs_in_0_2 {
         let is_certain = basis != ScopeBasis::UncertainName;
         let access = if is_certain { Access::SharedName } else { Access::UncertainName };
-        per_release.push(read(Compat::V0_2, strategy, access));
+        per_release.push(derive_as(Compat::V0_2, strategy, access));
     }
     if differs_in_0_6 {
-        per_release.push(read(Compat::WITH_MERGED_GUESTS, strategy, Access::Owner));
+        per_release.push(derive_as(Compat::WITH_MERGED_GUESTS, strategy, Access::Owner));
     }
     per_release
 }

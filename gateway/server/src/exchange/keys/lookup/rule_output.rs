@@ -1,4 +1,5 @@
-//! One way in which a request may have been recorded: a plugin output under a key rule.
+//! One way in which a request may have been recorded: the output of a key plugin, together with the *rule* (a
+//! route's current or earlier key settings) under which the plugin ran.
 
 use oncegate_policy::routes::KeyRule;
 
@@ -22,7 +23,7 @@ pub(super) enum Source {
     Superseded,
     /// The plugins as 0.1.0 ran them.
     Frozen,
-    /// The plugin before it got that setting. See [`super::optional_scope`].
+    /// The plugin before it got its `optional_scope`. See [`super::optional_scope`].
     WithoutOptionalScope,
     /// The current plugins, for the caller as an earlier setting `tenant` saw it. See [`super::tenants`].
     EarlierTenant,

@@ -1,14 +1,14 @@
-//! Requests that an earlier release filed wrongly.
+//! Recognises the requests that an earlier release of the gateway stores under a wrong identity:
 //!
 //! - 0.2.0: forms with an unusual `Content-Disposition`, GraphQL mutations with inline values, and
 //!   Shopify's events under several topics.
 //! - 0.2.0 and 0.3.0: JSON and forms that only a lenient parser reads, Shopify's deliveries without
 //!   `X-` in their headers, and its events with several bodies.
 //!
-//! An execution of such a request holds today's record, and the *superseded* one of each release, so
-//! that no earlier gateway runs it again. The owner token of a superseded record is marked. A marked
-//! record says nothing to today's gateways, which skip it. An unmarked one was written by an earlier
-//! release, and counts as it did there.
+//! An execution of such a request reserves the record under the correct identity, and also the *superseded* record
+//! of each of these releases, so that no earlier gateway runs it again. It marks the owner token of a superseded
+//! record with a suffix. Current gateways skip a marked record. An unmarked one was written by an earlier release,
+//! and counts as it did there.
 
 use std::sync::Arc;
 
@@ -23,8 +23,8 @@ use crate::exchange::request::context::Context;
 /// The attribute by which a built-in plugin names the first release that decides as it does.
 const KEY_SINCE: &str = "key-since";
 
-/// The request as `release` parses it, if that release may file it differently than the later ones.
-/// `called` are the plugins that have run, and `outputs` are theirs.
+/// The request as `release` parses it, if that release may give it another identity than the later ones. `called`
+/// are the plugins that have run, and `outputs` are theirs.
 pub(super) fn view_if_different<'a>(
     release: Compat,
     context: &Context,
@@ -58,7 +58,7 @@ impl PlannedRecord {
         self.superseded.is_some() && self.had_other_key
     }
 
-    /// Gives the record a fingerprint that no request has, so that its release answers 422 to a retry.
+    /// Gives the record a fingerprint that no request has, so that the earlier release refuses a retry with 422.
     pub(super) fn lock(&mut self) {
         self.fingerprint = Fingerprint { digest: self.identity.0, ..self.fingerprint };
     }

@@ -1,9 +1,12 @@
-//! The records from before an authenticator got an entry in `tenant`. Adding one needs no overlap.
+//! Finds the records from before an authenticator got another entry in `tenant`, so that adding one needs no
+//! overlap (a period in which the policy keeps the old key settings).
+//!
+//! A caller's *tenant*, such as the user's organisation, is part of the identity under which a record is stored.
 //!
 //! The store's history tells for how long such records can live. Until then, an execution also holds the record
 //! of each earlier setting. So gateways that still have that setting replay it, and so does a rollback.
 //!
-//! Several of today's tenants share that record. One that is held in this way is marked as
+//! Several of the current tenants share such a record. So the execution marks its owner token as
 //! [superseded](super::superseded), and the next tenant continues without it. Only an unmarked record, which does
 //! not say whose it is, counts for all of them.
 //!
@@ -35,12 +38,12 @@ pub(super) fn apply<'a>(
         }
     }
     let has_receipts = context.guard().receipts;
-    let mut own = Vec::new();
+    let mut current_outputs = Vec::new();
     let mut former = Vec::new();
     for listed in outputs {
         // 0.1.0 had no tenants.
         if listed.source == Source::Frozen {
-            own.push(listed);
+            current_outputs.push(listed);
             continue;
         }
         let under = |tenant: &Tenant, source| {
@@ -49,11 +52,13 @@ pub(super) fn apply<'a>(
         };
         let is_marked = listed.source == Source::Plugins && !has_receipts;
         let source = if is_marked { Source::EarlierTenant } else { listed.source };
-        own.push(under(tenant, listed.source));
+        current_outputs.push(under(tenant, listed.source));
         former.extend(earlier.iter().map(|tenant| under(tenant, source)));
     }
-    // The last output of the plugins is the primary one, and an overlap comes first.
-    let (mut first, second) = if has_receipts { (former, own) } else { (own, former) };
+    // With receipts, the earlier settings act like an overlap, so they come first. The last output with
+    // `Source::Plugins` becomes the primary one.
+    let (mut first, second) =
+        if has_receipts { (former, current_outputs) } else { (current_outputs, former) };
     first.extend(second);
     first
 }
