@@ -1,15 +1,15 @@
-//! The life of a request, on one page.
+//! Serves one request: runs its steps in order, from routing to the response.
 //!
-//! Each of the seven steps takes the previous stage by value. So no step can be skipped, and none
-//! can see what an earlier one consumed:
+//! Each of the seven steps takes the result of the previous one by value. So no step can be skipped, and none can
+//! see what an earlier one consumed:
 //!
 //! `route -> body -> derive -> reserve -> forward -> record -> respond`
 //!
 //! `authenticate` runs before and after *body*, and `present` writes refusals and replays in the client's
-//! protocol. Four branches leave this line: `pass` and `shadow` forward without protection, `probe` asks
-//! about an unknown key, and `stream` runs *record* at the end of an answer that flows to the client.
-//! `explain` runs the first steps without a store. The steps work with `request`, `keys`, `execution`,
-//! `answer` and `receipts`, which call no step.
+//! protocol. Four modules branch off: `pass` and `shadow` forward without protection, `probe` asks the upstream
+//! about an unknown outcome, and `stream` runs *record* at the end of a streamed response. `explain` runs the
+//! first steps without a store. The steps use `request`, `keys`, `execution`, `answer` and `receipts`, which call
+//! no step.
 //!
 //! Up to *derive*, the work is dropped if the client disconnects, and nothing is reserved. From
 //! *reserve* on it continues without the client, so a disconnect neither leaks a reservation nor
@@ -129,17 +129,19 @@ async fn guarded(routed: Routed) -> Reply {
     }
 }
 
-/// Steps 2 and 3. Authenticate before reading the body, and read the whole body before reserving.
+/// Steps 2 and 3 (*body* and *derive*). Authenticates before reading the body, and reads the whole body before
+/// anything is reserved.
 async fn prepare(mut routed: Routed) -> Result<Box<Keyed>, Exit> {
     let telemetry = Arc::clone(&routed.context.telemetry);
-    let passes = body::passes_unasked(&mut routed).await;
-    let passes = passes.map_err(|problem| routed.context.problem(&problem))?;
-    let caller = authenticate::caller(&routed.context, &routed.parts, passes).await?;
+    let pass_reason = body::passes_unasked(&mut routed).await;
+    let pass_reason = pass_reason.map_err(|problem| routed.context.problem(&problem))?;
+    let caller = authenticate::caller(&routed.context, &routed.parts, pass_reason).await?;
     let since = &mut Instant::now();
     let buffered =
         telemetry.timed(TimedStep::Body, since, pin!(body::buffer(routed, caller))).await?;
     reached(Step::BodyRead);
     if authenticate::verify_webhook(&buffered).await? {
+        // Verifying the signature does not count towards the time of the next step.
         *since = Instant::now();
     }
     let keyed = telemetry.timed(TimedStep::Derive, since, pin!(derive::derive(buffered))).await?;
@@ -147,8 +149,11 @@ async fn prepare(mut routed: Routed) -> Result<Box<Keyed>, Exit> {
     Ok(keyed)
 }
 
-/// Steps 4 to 7. A `Reserved` permit can still be released. `forward` turns it into `Dispatched`,
-/// which needs a proof for that, and is otherwise finished or left unknown.
+/// Steps 4 to 7 (*reserve* to *respond*).
+///
+/// *reserve* gives a permit, the right to execute. While it is `Reserved`, the key can still be released.
+/// `forward` turns it into `Dispatched`. Releasing the key then needs a proof that the request was not executed.
+/// Without one, the record is finished or left unknown.
 async fn execute(keyed: Box<Keyed>) -> Result<Reply, Exit> {
     let telemetry = Arc::clone(&keyed.buffered.context.telemetry);
     let since = &mut Instant::now();

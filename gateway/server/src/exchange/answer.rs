@@ -1,4 +1,5 @@
-//! What an upstream's answer means for the key, and the form in which it is stored.
+//! Decides what an upstream's response means for the idempotency key, and converts the response for storage and
+//! replay.
 
 pub(crate) mod echo;
 pub(crate) mod settle;

@@ -1,5 +1,9 @@
 //! Authenticates a request: the caller before the body is read, if the scope needs that, and the
 //! signature of a webhook after it.
+//!
+//! An *overlap* keeps a route's earlier key settings in use after a policy change, so that retries still find
+//! their records. Its authenticator may differ from the current one, so both run. A credential is *nobody's* if
+//! the authenticator does not know it. With `scope_fallback`, the credential itself then identifies the caller.
 
 use std::sync::Arc;
 
@@ -24,31 +28,31 @@ use crate::telemetry::metrics::Miss;
 /// The authenticated caller.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Caller {
-    /// The principal by the authenticator of the route's scope.
+    /// The name of the user, as the authenticator of the route's scope reports it.
     pub(crate) principal: Option<String>,
     pub(crate) details: CallerDetails,
     /// Why the credential was not accepted, if the request may still pass without a key, or have a record.
     pub(crate) refusal: Option<Box<Problem>>,
 }
 
-/// Runs the route's authenticator, if its scope names one. `passes` says why the request is forwarded without
-/// protection whoever sends it, if that is known.
+/// Runs the route's authenticator, if its scope names one. `pass_reason` is set if it is already known that the
+/// request is forwarded without protection, whoever sends it.
 pub(crate) async fn caller(
     context: &Context,
     parts: &Parts,
-    passes: Option<PassReason>,
+    pass_reason: Option<PassReason>,
 ) -> Result<Caller, Exit> {
     // For `only_consecutive`, a write without a key is noted under its caller.
-    if passes.is_some_and(|why| !repeats::counts_unprotected(context, why)) {
+    if pass_reason.is_some_and(|why| !repeats::counts_unprotected(context, why)) {
         return Ok(Caller::default());
     }
     let guard = context.guard();
     let auth = guard.scope.auth().filter(|_| guard.scope_fallback.is_some());
     let auth = auth.and_then(|name| context.generation.auth(name));
     let Some(auth) = auth.filter(|_| !plugins_read_principal(context)) else {
-        return find(context, parts).await;
+        return caller_without_fallback(context, parts).await;
     };
-    let (own, credential) = match Box::pin(identify(context, auth, parts)).await {
+    let (user, credential) = match Box::pin(identify(context, auth, parts)).await {
         Ok(user) if auth.can_forget_a_user() => (Some(user), CredentialRole::OfUser),
         Ok(user) => (Some(user), CredentialRole::None),
         Err(Unidentified::Nobody(refusal))
@@ -57,18 +61,19 @@ pub(crate) async fn caller(
             (None, CredentialRole::Caller(Arc::new(refusal)))
         }
         Err(Unidentified::Nobody(denial) | Unidentified::Refused(denial)) => {
-            let may_pass =
-                guard.forwards_without_scope() && (denial.response.is_none() || passes.is_some());
+            let may_pass = guard.forwards_without_scope()
+                && (denial.response.is_none() || pass_reason.is_some());
             return Box::pin(not_accepted(context, parts, denial, may_pass)).await;
         }
     };
-    let mut caller = with_former(context, parts, own).await;
+    let mut caller = with_former(context, parts, user).await;
     caller.details.credential = credential;
     Ok(caller)
 }
 
-/// For a credential that the route's authenticator does not accept. The request goes on if it `may_pass` without a key,
-/// or if it may have a record by the authenticator of an overlap. The body decides that.
+/// Handles a credential that the route's authenticator does not accept. The request continues if it `may_pass`
+/// without a key, or if the authenticator of an overlap accepts it, so that it may have a record. The `body` step
+/// then decides.
 async fn not_accepted(
     context: &Context,
     parts: &Parts,
@@ -97,8 +102,10 @@ pub(super) fn deny(context: &Context, denial: &Denial) -> Reply {
     context.problem(&denial.problem).relaying(denial.response.as_deref())
 }
 
-/// During an overlap, a credential is nobody's only if the earlier authenticator does not refuse it either. That
-/// one may have recorded the first attempt under a user.
+/// Runs the route's authenticator on a route with `scope_fallback`.
+///
+/// During an overlap, a credential is nobody's only if the earlier authenticator does not refuse it either. The
+/// first attempt may have been recorded under a user whom that authenticator found.
 async fn identify(
     context: &Context,
     auth: &Authenticator,
@@ -108,7 +115,8 @@ async fn identify(
     let client = Some(&context.gateway.upstream);
     let found = auth.identify(parts, client, guard.fallback_sources()).await;
     let problem = match &found {
-        // A credential that is its own caller makes records by this rule too.
+        // This is no failure: the fallback makes the credential itself the caller, so the request still gets a
+        // record.
         Err(Unidentified::Nobody(_)) if has_fallback(context, parts) => None,
         Err(Unidentified::Nobody(denial) | Unidentified::Refused(denial)) => Some(&denial.problem),
         Ok(_) => None,
@@ -116,7 +124,8 @@ async fn identify(
     context.generation.new_auths.note(guard.scope.auth().unwrap_or_default(), problem);
     if matches!(found, Err(Unidentified::Nobody(_))) {
         for name in former_auths(context, parts) {
-            // The old policy took a credential that its own fallback lists for nobody's too.
+            // Include the old rule's fallback: the old policy also treated the credentials listed there as
+            // nobody's.
             let old_rules =
                 guard.overlap.rules().iter().filter(|old| old.scope.auth() == Some(name));
             let of_old_rules = old_rules.flat_map(OldKeys::fallback);
@@ -134,6 +143,7 @@ async fn identify(
     found
 }
 
+/// Whether the request has a header or cookie that `scope_fallback` lists.
 fn has_fallback(context: &Context, parts: &Parts) -> bool {
     context.guard().fallback_sources().iter().any(|source| is_sent(source, &parts.headers))
 }
@@ -170,7 +180,8 @@ fn refuse(context: &Context, problem: &Problem) -> Exit {
     context.problem(problem).into()
 }
 
-/// With a mistyped issuer or secret, a route refuses every write.
+/// Counts a failed authentication as a write that the route has missed, for a warning. With a mistyped issuer or
+/// secret, a route refuses every write.
 pub(super) fn count_refusal(context: &Context, problem: &Problem) {
     let why = if let Problem::Unauthenticated { why, .. } = problem {
         why
@@ -190,11 +201,12 @@ pub(super) fn count_refusal(context: &Context, problem: &Problem) {
     }
 }
 
-async fn find(context: &Context, parts: &Parts) -> Result<Caller, Exit> {
+/// Authenticates without `scope_fallback`: an unknown credential is not accepted.
+async fn caller_without_fallback(context: &Context, parts: &Parts) -> Result<Caller, Exit> {
     let guard = context.guard();
     let is_anonymous =
         |name: &str| context.generation.auth(name).is_some_and(|auth| auth.is_anonymous(parts));
-    let own = match guard.scope.auth() {
+    let user = match guard.scope.auth() {
         Some(auth) if guard.forwards_without_scope() && is_anonymous(auth) => None,
         Some(auth) => match Box::pin(run(context, auth, parts)).await {
             Ok(found) => Some(found),
@@ -205,34 +217,34 @@ async fn find(context: &Context, parts: &Parts) -> Result<Caller, Exit> {
         },
         None => None,
     };
-    Ok(with_former(context, parts, own).await)
+    Ok(with_former(context, parts, user).await)
 }
 
-/// The caller with `own` as its user, and with what the authenticators of the overlaps find.
-async fn with_former(context: &Context, parts: &Parts, own: Option<Authenticated>) -> Caller {
-    let former = former_callers(context, parts, own.as_ref()).await;
+/// Builds the caller from `user`, and from what the authenticators of the overlaps find.
+async fn with_former(context: &Context, parts: &Parts, user: Option<Authenticated>) -> Caller {
+    let former = former_callers(context, parts, user.as_ref()).await;
     let (principal, tenant) =
-        own.map(|found| (Some(found.principal), found.tenant)).unwrap_or_default();
+        user.map(|found| (Some(found.principal), found.tenant)).unwrap_or_default();
     let details = CallerDetails { tenant, former, ..CallerDetails::default() };
     Caller { principal, details, refusal: None }
 }
 
-/// Runs each authenticator of the route's overlaps once. `own` is the result of the route's own one.
+/// Runs each authenticator of the route's overlaps once. `user` is the result of the route's own authenticator.
 async fn former_callers(
     context: &Context,
     parts: &Parts,
-    own: Option<&Authenticated>,
+    user: Option<&Authenticated>,
 ) -> Vec<(String, Option<Authenticated>)> {
-    let mut all = Vec::new();
+    let mut results = Vec::new();
     for auth in former_auths(context, parts) {
         let found = match context.guard().scope.auth() == Some(auth) {
-            true if own.is_some() || context.guard().scope_fallback.is_some() => own.cloned(),
+            true if user.is_some() || context.guard().scope_fallback.is_some() => user.cloned(),
             true => Box::pin(by_further_forms(context, auth, parts)).await,
             false => Box::pin(former_user(context, auth, parts)).await,
         };
-        all.push((auth.to_owned(), found));
+        results.push((auth.to_owned(), found));
     }
-    all
+    results
 }
 
 /// The authenticators of the overlaps that apply to this request.
@@ -259,7 +271,8 @@ async fn former_user(context: &Context, auth: &str, parts: &Parts) -> Option<Aut
     by_further_forms(context, auth, parts).await
 }
 
-/// The route may have had `scope_fallback` under an old rule. A JWT can then have further forms, such as a machine token.
+/// Identifies the user as a route with `scope_fallback` does, because an old rule may have had that setting. It
+/// accepts further forms of a JWT, such as a machine token.
 async fn by_further_forms(context: &Context, auth: &str, parts: &Parts) -> Option<Authenticated> {
     let loaded = context.generation.auth(auth).filter(|loaded| !loaded.calls_a_service())?;
     loaded.identify(parts, Some(&context.gateway.upstream), &[]).await.ok()

@@ -1,5 +1,5 @@
-//! Step 2: read the whole body, up to the route's limit, before anything is reserved. A request
-//! whose head shows that it is forwarded without a key leaves here as a stream.
+//! Step 2 of a request: reads the whole body, up to the route's limit, before the key is reserved. If the head
+//! already shows that the request is forwarded without a key, the body is streamed to the upstream instead.
 
 mod call;
 mod early;
@@ -75,6 +75,7 @@ pub(super) async fn read(
     if request.passes_without_scope() {
         return Err(Stop::Unprotected(PassReason::MissingScope));
     }
+    // The client waits for `100 Continue`, so an early refusal saves it the upload.
     if expects_continue(&parts.headers) && !request.needs_body() {
         Box::pin(request.refuse_by_head()).await?;
     }
@@ -84,6 +85,7 @@ pub(super) async fn read(
         None if may_pass => read_if_short(context, reader).await.map_err(Stop::from),
         None => Ok(false),
     };
+    // If the body is long, slow or over a limit, ask the plugins now: a request without a key can be streamed.
     let is_over_limit =
         matches!(has_ended, Err(Stop::Refused(Problem::BodyTooLarge(_) | Problem::Overloaded)));
     if may_pass && (is_over_limit || matches!(has_ended, Ok(false))) {

@@ -1,4 +1,5 @@
-//! Step 3: find the request's key, scope and fingerprint.
+//! Step 3 of a request: finds its idempotency key, its scope (the caller) and its fingerprint (a hash of its
+//! content).
 
 use super::execution::stage::{Buffered, Exit, Keyed};
 use super::keys::identity::NoKey;
@@ -6,7 +7,7 @@ use super::keys::lookup;
 use super::request::contract::check_repeatable;
 use super::request::target::check_derived_key;
 
-/// Makes the look-up plan, or ends the request if it has no key.
+/// Makes the *plan*, the list of records that the request must reserve. Exits early if the request has no key.
 pub(crate) async fn derive(buffered: Buffered) -> Result<Box<Keyed>, Exit> {
     let context = &buffered.context;
     if let Err(problem) = check_repeatable(&context.route, &buffered.view.headers) {

@@ -1,4 +1,5 @@
-//! Explains how a request's key is derived, using the code that serves requests.
+//! Explains to an operator which route, key, scope and fingerprint a request gets. It uses the code that serves
+//! requests, but sends and stores nothing.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,7 +36,8 @@ pub struct Explanation {
     pub request: String,
     /// Its route, if there is one.
     pub route: Option<Arc<Route>>,
-    /// The route's epoch, and those of running overlaps.
+    /// One line for the route's *epoch*, a digest of its key settings, and one for each overlap (earlier settings
+    /// that are still in use).
     pub epochs: Vec<String>,
     /// The name and the decision of each plugin.
     pub plugins: Vec<(String, String)>,
@@ -75,8 +77,8 @@ pub struct TrackedRequest {
     pub retention_asked: Option<Duration>,
 }
 
-/// Derives the key of a request without using the network or the store. `known` replaces the principal
-/// from the route's authenticator. The error says why the request is invalid.
+/// Derives the key of a request without using the network or the store. `known` names the caller, in place of the
+/// principal that the route's authenticator would find. The error says why the request is invalid.
 pub async fn explain(
     generation: &Generation,
     request: Request<Bytes>,
@@ -216,7 +218,7 @@ async fn authenticate(
     if let Some(known) = known {
         return Ok(Some(Authenticated { principal: known.to_owned(), tenant: Tenant::default() }));
     }
-    let asks = "An upstream would have to be asked, and nothing is sent here.";
+    let needs_service_text = "An upstream would have to be asked, and nothing is sent here.";
     let found = match fallback {
         [] => auth.authenticate(parts, None).await.map(Some),
         _ => match auth.identify(parts, None, fallback).await {
@@ -226,20 +228,20 @@ async fn authenticate(
         },
     };
     found.map_err(|problem| {
-        let is_elsewhere = matches!(problem, Problem::AuthUnavailable);
-        if is_elsewhere { asks.to_owned() } else { problem.message() }
+        let needs_service = matches!(problem, Problem::AuthUnavailable);
+        if needs_service { needs_service_text.to_owned() } else { problem.message() }
     })
 }
 
 fn epochs(generation: &Generation, route: &Route) -> Vec<String> {
-    let now = generation.epoch_of(route);
-    let now = now.map(|epoch| format!("epoch        {}", epoch.short()));
+    let current = generation.epoch_of(route);
+    let current = current.map(|epoch| format!("epoch        {}", epoch.short()));
     let old = route.old_keys(clock::wall).map(|(old, _)| {
         let rule = Rule::of_overlap(generation.rules(), route, old, Form::Status);
         let epoch = Epoch::of(&rule).short();
         format!("overlap      with epoch {epoch} until {}", clock::format_time(old.until))
     });
-    now.into_iter().chain(old).collect()
+    current.into_iter().chain(old).collect()
 }
 
 fn source_of(tracking: &Tracking, view: &plugin_host::Request) -> String {
@@ -253,6 +255,7 @@ fn source_of(tracking: &Tracking, view: &plugin_host::Request) -> String {
     }
 }
 
+/// Derives the identity and the fingerprint from the output of the plugin that is named `by`.
 fn track(
     generation: &Generation,
     route: &Route,
@@ -287,7 +290,7 @@ fn track(
     let fingerprint = fingerprint_of(&parts, secret, LargeValues::Shortened);
     let parts = parts.into_resolved();
     let retention = guard.retention_for(tracking.retention);
-    // By media type, a body that is not JSON has nothing left out.
+    // In the mode `media-type`, the ignored JSON fields apply only if the body is JSON.
     let is_applied = match comparison.body {
         BodyComparison::MediaType { .. } => {
             parts.iter().any(|part| part.tag.starts_with("json-without"))

@@ -1,5 +1,5 @@
-//! What every request shares: the store, the current generation, the upstream client, the
-//! metrics, and the tasks that outlive their clients.
+//! `Gateway`, the state that all requests share: the store, the current *generation* (one loaded set of policies
+//! and plugins), the upstream client, the metrics, and the tasks that outlive their clients.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -56,7 +56,7 @@ pub(crate) struct ReloadReport {
     pub(crate) at: SystemTime,
     /// All reasons for a refusal. `None` if the policies were accepted.
     pub(crate) error: Option<String>,
-    /// When the guards that it removes stop counting, if that removal waits.
+    /// If the reload removes guards and their removal is delayed: when that delay ends.
     pub(crate) waits_until: Option<SystemTime>,
     /// The generation that serves after it.
     pub(crate) generation: u64,
@@ -70,7 +70,8 @@ pub(crate) struct ReloadReport {
 pub(crate) struct Gateway {
     pub(crate) store: Arc<MeteredStore>,
     pub(crate) generation: Arc<ArcSwap<Generation>>,
-    /// Changes together with `generation`, by [`Gateway::switch_to`].
+    /// Earlier generations that still protect routes whose guard a reload has removed. Changes together with
+    /// `generation`, by [`Gateway::switch_to`].
     pub(crate) kept_guards: ArcSwap<KeptGuards>,
     pub(crate) upstream: Arc<UpstreamClient>,
     pub(crate) metrics: Arc<Metrics>,
@@ -105,7 +106,7 @@ pub(crate) struct Gateway {
     pub(crate) tls: ArcSwapOption<Tls>,
     /// The store's address, for operators.
     pub(crate) store_place: String,
-    /// Why the records of earlier starts may be in another store.
+    /// A warning that the records from before this startup may be in another store.
     pub(crate) store_warning: Option<String>,
     /// Why fewer clients are served than `listener.max_connections` allows.
     pub(crate) file_shortage: Option<String>,
@@ -213,7 +214,8 @@ impl Gateway {
         }
     }
 
-    /// The generation that serves a request: the current one, unless the removal of its guard waits.
+    /// The generation that serves a request. That is the current one, unless a reload has removed the request's
+    /// guard and that removal is still delayed.
     pub(crate) fn generation_for(&self, host: &str, method: &str, path: &str) -> Arc<Generation> {
         loop {
             let serving = self.generation.load_full();
@@ -225,7 +227,7 @@ impl Gateway {
         }
     }
 
-    /// What a change of this gateway's policy is compared with.
+    /// The history of key settings against which a change of this gateway's policy is checked.
     pub(crate) async fn key_history(&self) -> KeyHistory {
         let mut history = self.fleet.history.key_history().await;
         // The correction of a route that protects nothing loses no key if the store has none.
@@ -237,7 +239,7 @@ impl Gateway {
         history
     }
 
-    /// Lets a generation serve, with the earlier guards that it must keep.
+    /// Makes `generation` the current one. `kept` has the earlier guards whose removal is delayed.
     pub(crate) fn switch_to(&self, generation: Arc<Generation>, kept: KeptGuards) {
         adopt(&self.upstream, &generation.policy);
         // A request may see either generation at this moment, so it gets the kept guards of both.

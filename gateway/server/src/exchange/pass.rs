@@ -39,7 +39,8 @@ pub(crate) fn through(unguarded: Unguarded) -> impl Future<Output = Reply> {
     stream(unguarded, watched, upstream_error)
 }
 
-/// `failed` makes the reply if the upstream does not answer.
+/// Streams a request to the upstream and its response back, or opens a WebSocket tunnel. `watched` reports the
+/// write to the misuse detectors. `failed` makes the reply if the upstream does not respond.
 async fn stream(
     request: Unguarded,
     mut watched: Option<Box<UnprotectedWrite>>,
@@ -130,7 +131,9 @@ pub(crate) async fn unprotected(mut buffered: Buffered, why: PassReason) -> Repl
     send_unprotected(&buffered, why, Ok).await
 }
 
-/// As [`unprotected`], while the store is away. A receipt needs no store, unless the key is made from the content.
+/// As [`unprotected`], while the store is unavailable. The request still carries its receipts, by which the
+/// upstream recognises a retry. Those of keys that are derived from the content are left out, because they need
+/// the store.
 pub(crate) async fn without_store(mut keyed: Box<Keyed>) -> Reply {
     keyed.buffered.take_headers();
     keyed.plan.receipts.take_if(|receipts| {
@@ -144,7 +147,8 @@ pub(crate) async fn without_store(mut keyed: Box<Keyed>) -> Reply {
     .await
 }
 
-/// `check` sees the answer with all its headers.
+/// Sends a buffered request, and streams the response. `check` sees the response before the gateway's own headers
+/// are removed, and can replace it with a problem.
 async fn send_unprotected(
     buffered: &Buffered,
     why: PassReason,

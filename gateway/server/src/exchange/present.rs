@@ -1,6 +1,7 @@
-//! The last step of every request: writes a refusal or a replay in the client's protocol, or as a page
-//! for a browser. It is a step of its own because it may call a plugin, and all other steps make their
-//! replies without waiting.
+//! The last step of every request: rewrites a refusal (an error of the gateway) or a replayed response in the
+//! client's protocol, such as gRPC, or as a page for a browser.
+//!
+//! It is a separate step because it may await a plugin, while all other steps build their replies synchronously.
 
 pub(super) mod cors;
 
@@ -36,9 +37,9 @@ impl ClientKind {
 }
 
 /// Whether [`present`] may change the reply.
-pub(super) fn is_needed(request: Option<&ClientKind>, reply: &Reply) -> bool {
+pub(super) fn is_needed(client: Option<&ClientKind>, reply: &Reply) -> bool {
     match reply.draft.as_deref() {
-        Some(Draft::Refusal(_, plugin)) => request.is_some() || plugin.is_some(),
+        Some(Draft::Refusal(_, plugin)) => client.is_some() || plugin.is_some(),
         Some(Draft::Replay(..)) => true,
         None => false,
     }
@@ -47,7 +48,7 @@ pub(super) fn is_needed(request: Option<&ClientKind>, reply: &Reply) -> bool {
 pub(super) async fn present(
     gateway: &Gateway,
     route: Option<&Route>,
-    request: Option<ClientKind>,
+    client: Option<ClientKind>,
     mut reply: Reply,
 ) -> Reply {
     let (problem, plugin) = match reply.draft.take().map(|draft| *draft) {
@@ -62,7 +63,7 @@ pub(super) async fn present(
             }
         },
     };
-    let (rpc, content_type) = match request {
+    let (rpc, content_type) = match client {
         Some(ClientKind::Navigation) if plugin.is_none() && !has_own_form(gateway, route) => {
             problem.write_page(&mut reply.response);
             return reply;
@@ -79,9 +80,11 @@ pub(super) async fn present(
     reply
 }
 
-/// Browsers send `Sec-Fetch-Mode` only over HTTPS and to localhost. `Accept` alone proves nothing: Java's
-/// `HttpURLConnection` asks for `text/html` by default. Neither do the other headers: a server may pass
-/// them on from its browser.
+/// Whether a browser will show the response as a page.
+///
+/// Browsers send `Sec-Fetch-Mode` only over HTTPS and to localhost, so `Upgrade-Insecure-Requests` is the
+/// fallback. `Accept` must agree. It proves nothing alone, because Java's `HttpURLConnection` asks for `text/html`
+/// by default. Neither do the other two headers, because a server may pass them on from its browser.
 fn is_navigation(headers: &HeaderMap) -> bool {
     let navigates = match headers.get(&SEC_FETCH_MODE) {
         Some(mode) => mode == "navigate",

@@ -1,5 +1,5 @@
-//! Probes: ask the upstream how an execution with an unknown outcome ended. This file has what requests do
-//! about them; [`schedule`] probes in the background, and both use [`once`].
+//! A *probe* is a request that asks the upstream how an execution with an unknown outcome ended. This file has the
+//! functions that client requests call. [`schedule`] probes in the background, and both use [`once`].
 //!
 //! A probe needs the key. A retry carries it, and this gateway knows it for a while after it saw the key
 //! become unknown. With `keep_key`, any gateway finds it in the store. The probes of one gateway for one key
@@ -39,7 +39,8 @@ pub(crate) fn became_unknown(keyed: &Keyed, identity: Identity, fence: Fence) {
     }
 }
 
-/// Remembers an execution as a control key, if it has succeeded. See [`control`].
+/// Remembers the key of a successful execution as a *control key*, with which later probes are tested. See
+/// [`control`].
 pub(crate) fn answered(keyed: &Keyed, status: u16, fence: Fence) {
     let context = &keyed.buffered.context;
     // A form succeeds with a redirect.
@@ -48,7 +49,7 @@ pub(crate) fn answered(keyed: &Keyed, status: u16, fence: Fence) {
     }
 }
 
-/// Takes the first control key after a start from a replay, so that nothing new has to run for it.
+/// Takes the first control key after startup from a replay, so that no new execution is needed for it.
 pub(crate) async fn replayed(keyed: &Keyed, status: u16, identity: &Identity) {
     let context = &keyed.buffered.context;
     if !context.gateway.probes.controls.has_any(context.operation())
@@ -111,6 +112,7 @@ fn may_have_other_key(keyed: &Keyed) -> bool {
     has_two_rules || (keyed.plan.is_derived && context.generation.former_secret.is_some())
 }
 
+/// Adds the key to this gateway's table of unknown keys. Warns and returns `None` if the table is full.
 fn enter(
     keyed: &Keyed,
     probe: &Probe,
@@ -137,6 +139,7 @@ fn origin_of(keyed: &Keyed) -> Origin {
     }
 }
 
+/// The key, scope and host that a probe asks about.
 fn asked(keyed: &Keyed) -> KeptKey {
     KeptKey { key: keyed.plan.key.clone(), scope: scope_of(keyed), host: host_of(keyed) }
 }

@@ -1,4 +1,8 @@
-//! `receipts = true`: all that the steps do differently for an upstream that keeps receipts.
+//! What the steps of a request do differently on a route with `receipts = true`.
+//!
+//! The gateway sends a *receipt* in `Idempotency-Receipt`. The upstream stores it in the same transaction as its
+//! effect, and *confirms* it by repeating it in the response. The upstream recognises a request that has run, so
+//! after a failure the gateway can send the request again.
 //!
 //! | question | module | asked by |
 //! |---|---|---|

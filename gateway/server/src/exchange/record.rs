@@ -1,5 +1,5 @@
-//! Step 6: store the result of the call, **before** the client sees it. If the gateway answered
-//! first and crashed, a retry could run the operation again.
+//! Step 6 of a request: stores the result of the upstream call, **before** the client sees it. If the gateway
+//! responded first and crashed, a retry could run the operation again.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -32,7 +32,7 @@ struct Ended<'a> {
     has_client: bool,
 }
 
-/// Finishes or releases the permit, as the outcome of the call requires.
+/// Finishes the request's records, or releases its key, as the outcome of the call requires.
 pub(crate) fn record(called: Called) -> impl Future<Output = Recorded> {
     let has_client = !called.keyed.buffered.context.telemetry.has_ended();
     record_for(called, has_client)
@@ -90,8 +90,8 @@ pub(crate) async fn record_for(called: Called, has_client: bool) -> Recorded {
     recorded
 }
 
-/// Tells everything that follows executions about this one: the detector of missed retries, the caller's
-/// deliveries, and the probes. A request whose key was released has not been executed.
+/// Reports this execution to the detector of missed retries, to the caller's deliveries (see `repeats.rs`), and to
+/// the probes. A request whose key was released has not been executed, and is not reported.
 async fn after_execution(keyed: &Keyed, claims: &[ClaimedRecord], ended: Ended<'_>) {
     let Ended { outcome, head, kept_for, has_client } = ended;
     let is_unknown = outcome == Outcome::Unknown;
@@ -158,7 +158,8 @@ async fn settle(
     (disposition, stored)
 }
 
-/// Applies the disposition of an answer. `stored` is the answer to store, or why there is none.
+/// Stores the response, releases the key or marks it unknown, as `disposition` says. `stored` is the response to
+/// store, or why there is none.
 async fn finish(
     keyed: &Keyed,
     mut permit: Dispatched,
@@ -215,8 +216,8 @@ async fn finish(
     Recorded { context, outcome, content: ReplyContent::Answer(head, body), kept_for, may_be_found }
 }
 
-/// For a final answer that has no client. Call it before the answer is stored: that wakes the duplicates, and
-/// they deliver it.
+/// Applies `keep_undelivered` to a final response whose client has gone. Call it before the response is stored:
+/// storing wakes the waiting duplicates, and they deliver it.
 async fn keep_undelivered(keyed: &Keyed, permit: &mut Dispatched, retention: Duration) {
     let mut delivery = Delivery::None;
     let kept = keyed.buffered.context.guard().keep_undelivered;

@@ -1,4 +1,4 @@
-//! Step 4: reserve the key, or answer from the record that holds it.
+//! Step 4 of a request: reserves its key in the store, or responds from the record that already holds the key.
 //!
 //! The usual request takes one atomic store command. The store answers with the current record, so the
 //! loser of a race gets the winner's result in the same round trip:
@@ -57,15 +57,17 @@ pub(crate) async fn reserve(mut keyed: Box<Keyed>) -> Result<Decided, Exit> {
     }
     // The branches that can wait have large futures, so they are boxed.
     let on_unknown = keyed.plan.on_unknown(guard);
-    // The store does not say that it has replaced an unknown record. Where that matters, it is asked twice.
-    let doubts_conflicts =
+    // With `on_unknown = "retry"`, the store does not say that it has replaced an unknown record. That matters
+    // unless the route lists 409 in `settle`: the upstream's 409 may then mean that the earlier attempt still
+    // runs. So first ask without replacing, and ask again if the record is unknown.
+    let must_detect_unknown =
         on_unknown == OnUnknown::Retry && listed_status(&guard.settle, STILL_RUNNING).is_none();
-    let at_first = if doubts_conflicts { OnUnknown::Hold } else { on_unknown };
+    let first_on_unknown = if must_detect_unknown { OnUnknown::Hold } else { on_unknown };
     let mut result = match &guard.probe {
-        None => reserve_unless_in_flight(&keyed, at_first).await,
-        Some(_) => Box::pin(reserve_or_probe(&keyed, at_first)).await,
+        None => reserve_unless_in_flight(&keyed, first_on_unknown).await,
+        Some(_) => Box::pin(reserve_or_probe(&keyed, first_on_unknown)).await,
     };
-    if doubts_conflicts && result.as_ref().is_ok_and(|outcome| outcome.unknown().is_some()) {
+    if must_detect_unknown && result.as_ref().is_ok_and(|outcome| outcome.unknown().is_some()) {
         result = Box::pin(reserve_unless_in_flight(&keyed, on_unknown)).await;
         if let Ok(ReserveOutcome::Granted(permit)) = &mut result {
             permit.follow_unknown();
@@ -84,7 +86,8 @@ pub(crate) async fn reserve(mut keyed: Box<Keyed>) -> Result<Decided, Exit> {
     }
 }
 
-/// Answers from the record under `identity`, and notes if the caller learns an outcome by that.
+/// Responds from the record under `identity`. If the caller learns an outcome by that, notes it in the caller's
+/// deliveries (see `repeats.rs`).
 async fn answer(keyed: &Keyed, identity: &Identity, verdict: ReserveVerdict) -> Decided {
     let finished = keyed.deliveries.as_ref().and_then(|_| Finished::of(&verdict));
     let reply = Box::new(reply_for(&keyed.buffered, verdict));
@@ -150,8 +153,8 @@ async fn reserve_or_probe(
     }
 }
 
-/// For a request that may be a read. It neither waits nor probes, and is forwarded unprotected where
-/// another request would get an error.
+/// Reserves for a request that may be a read, such as a persisted GraphQL document. It neither waits nor probes,
+/// and is forwarded unprotected where another request would get an error.
 async fn reserve_possible_read(keyed: Box<Keyed>, reason: PassReason) -> Result<Decided, Exit> {
     match reserve_all(&keyed, keyed.plan.on_unknown(keyed.buffered.context.guard())).await {
         Ok(ReserveOutcome::Granted(permit)) => Ok(Decided::Execute(Granted { permit, keyed })),
@@ -240,7 +243,7 @@ fn exit_for(keyed: Box<Keyed>, error: &ReserveError) -> Exit {
     {
         return authenticate::deny(context, denial).into();
     }
-    // With a mark, the operation may have run on the other store of a move.
+    // A store that is marked for a move is not an outage: the operation may have run on the other store.
     let is_outage = matches!(error, ReserveError::Unreachable | ReserveError::NotReplicated)
         && context.gateway.store.mark.known().is_none();
     match context.guard().on_store_error {

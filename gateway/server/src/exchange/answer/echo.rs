@@ -1,14 +1,17 @@
-//! Keeps what belongs to the first attempt out of a replay, and echoes the retry's own request ids.
+//! Removes the first attempt's request ids from a replayed response, and echoes those of the retry instead.
 //!
-//! Only ids are echoed. Another header that request and answer have in common, such as an API version or
-//! an account, describes the stored result. The retry's value would misreport it.
+//! For example, if the upstream copies `X-Request-Id` from the request into its response, a replay has the retry's
+//! `X-Request-Id`.
+//!
+//! Only ids are echoed. Another header that request and response have in common, such as an API version or an
+//! account, describes the stored result. The retry's value would misreport it.
 
 use http::{HeaderMap, HeaderName};
 use oncegate_policy::values::ReplayDrop;
 
 use crate::exchange::request::contract::ECHO_BYTES_MAX;
 
-/// How the name of a header ends that identifies one request.
+/// A header whose name has one of these suffixes identifies one request.
 const ID_SUFFIXES: [&str; 7] = [
     "request-id",
     "requestid",
@@ -30,8 +33,10 @@ pub(crate) fn echoed_ids(
     ids.filter(|name| request.get_all(*name) == answer.get_all(*name)).cloned().collect()
 }
 
-/// Adapts the stored headers to a retry. They are filtered again, because an earlier release or policy may
-/// have stored more. Such a record does not say what was `echoed`, so each id that is dropped here counts.
+/// Adapts the stored headers to a retry. `echoed` names the ids to copy from the retry.
+///
+/// The headers are filtered again, because an earlier release or policy may have stored more. Such a record does
+/// not list its echoed ids, so each id that is dropped here is echoed too.
 pub(crate) fn adapt(
     stored: &mut HeaderMap,
     mut echoed: Vec<HeaderName>,

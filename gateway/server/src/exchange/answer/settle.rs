@@ -1,7 +1,9 @@
-//! Decides what an upstream answer means for the key: store, release or unknown.
+//! *Settles* an upstream's response: decides whether it is stored for replays, releases the key so that a retry
+//! runs again, or leaves the outcome unknown.
 //!
-//! This file collects what each source says: the route's plugin and lists, `Idempotency-Status`, the
-//! protocol, the status, a proxy's page. `verdict` decides between them. Each release names its [`Proof`].
+//! This file collects what each source says: the route's `settle` plugin and status lists, `Idempotency-Status`,
+//! the protocol, the status, and a proxy's error page. `verdict` decides between them. Each release names its
+//! [`Proof`], the reason why the request may run again.
 
 mod declared;
 mod demand;
@@ -38,7 +40,8 @@ pub(crate) const STILL_RUNNING: u16 = 409;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Disposition {
     pub(crate) meaning: Meaning,
-    /// Whether the answer is stored. Otherwise the record is a tombstone.
+    /// Whether the response is stored. Otherwise the record is a *tombstone*, which only says that the request
+    /// ran.
     pub(crate) keep: bool,
     /// The retention that a plugin requests, limited to the route's bounds.
     pub(crate) retention: Option<Duration>,
@@ -68,7 +71,7 @@ impl<'a> UpstreamAnswer<'a> {
     }
 }
 
-/// Decides about an answer.
+/// Decides what the response means for the record. Large bodies are parsed on a blocking pool.
 pub(crate) async fn settle(request: &Buffered, answer: UpstreamAnswer<'_>) -> Disposition {
     let UpstreamAnswer { head, body, trailers, finding } = answer;
     if let Some(capture) = &request.capture {
@@ -87,20 +90,22 @@ pub(crate) async fn settle(request: &Buffered, answer: UpstreamAnswer<'_>) -> Di
     if !takes_long(request, answer) {
         return decide(context, view, head, body, finding, demand).await;
     }
-    // With its own view, the other thread also frees what it parses.
+    // The pool's thread gets its own copy of the view, so it also frees what it parses.
     let view = view.with_route(&view.route);
-    let own = context.clone();
+    let pool_context = context.clone();
     let head = head.clone();
     let body = body.cloned();
     let deciding = Box::pin(async move {
-        let of_answer = match is_compressed(&head.headers) {
-            true => own.guard().max_answer,
+        let response_bytes = match is_compressed(&head.headers) {
+            true => pool_context.guard().max_answer,
             false => body.as_ref().map_or(0, Bytes::len),
         };
-        let content =
-            || of_answer + own.guard().settle.plugin.as_ref().map_or(0, |_| view.body.len());
-        let _room = own.gateway.overload.answer_readers.room(content).await;
-        decide(&own, &Arc::new(view), &head, body.as_ref(), finding, demand).await
+        let bytes_to_parse = || {
+            response_bytes
+                + pool_context.guard().settle.plugin.as_ref().map_or(0, |_| view.body.len())
+        };
+        let _room = pool_context.gateway.overload.answer_readers.room(bytes_to_parse).await;
+        decide(&pool_context, &Arc::new(view), &head, body.as_ref(), finding, demand).await
     });
     Box::pin(context.gateway.answer_pool.run(deciding)).await
 }
@@ -114,7 +119,7 @@ pub(crate) fn may_wait(request: &Buffered, answer: UpstreamAnswer<'_>) -> bool {
         || takes_long(request, answer)
 }
 
-/// Whether a large request or answer body may be parsed.
+/// Whether the decision may have to parse a large request or response body.
 fn takes_long(request: &Buffered, answer: UpstreamAnswer<'_>) -> bool {
     let UpstreamAnswer { head, body, .. } = answer;
     let context = &request.context;
@@ -131,6 +136,8 @@ fn takes_long(request: &Buffered, answer: UpstreamAnswer<'_>) -> bool {
     }
 }
 
+/// Asks each source about the response, and passes their opinions to `verdict`. `demand` is the proof that the
+/// `demand` module has found, if any.
 async fn decide(
     context: &Context,
     view: &Arc<plugin_host::Request>,
@@ -153,12 +160,13 @@ async fn decide(
     });
     let by_status = guard.settle.judge(status, evidence(head, &page, delivery, demand));
     let by_protocol = protocol.judge(&guard.settle, head, body, finding, by_status.meaning());
-    let asked = match &guard.settle.plugin {
+    let plugin_result = match &guard.settle.plugin {
         Some(name) => Box::pin(call_plugin(context, view, name, head, body)).await,
         None => Some(None),
     };
-    let settlement = asked.as_ref().and_then(Option::as_ref);
-    // A possible read is executed each time. Its result must not be stored.
+    let settlement = plugin_result.as_ref().and_then(Option::as_ref);
+    // A request that may be a read, such as a persisted GraphQL query, is executed each time. Its result must not
+    // be stored.
     let may_be_read = protocol.needs().may_be_read.is_some();
     let listed = listed(&guard.settle, head, finding);
     let opinions = Opinions {
@@ -170,7 +178,10 @@ async fn decide(
     };
     let judgement = verdict(opinions, || {
         // A plugin that has failed might have known that the request was executed.
-        if delivery == Some(Delivery::MayHaveRun) || asked.is_none() || finding.has_messages() {
+        if delivery == Some(Delivery::MayHaveRun)
+            || plugin_result.is_none()
+            || finding.has_messages()
+        {
             ShownExecution::Possible
         } else if !may_be_read && finding.has_result(head, body, guard.max_answer) {
             ShownExecution::Finished
@@ -181,6 +192,7 @@ async fn decide(
     if let Judgement::Release(proof) = judgement {
         tracing::debug!(%operation, proof = proof.name(), status, "key freed by the response");
     }
+    // This only feeds the warning about a proxy whose errors leave keys unknown.
     if head.status.is_server_error() {
         let watch = &context.gateway.proxy_watch;
         if declared == Some(Declared::Released) {
@@ -241,8 +253,8 @@ pub(crate) fn outcome_of_release(answer: &HeaderMap) -> Outcome {
 fn listed(table: &SettleTable, head: &Parts, finding: Finding) -> Option<Meaning> {
     match finding {
         Finding::Rpc(ending) => ending.listed(table),
-        // Protocols send their refusals with 200. To store a success is the default, and says nothing
-        // about those.
+        // Ignore a success status that is listed as "store". That is the default anyway, and must not override a
+        // protocol that sends its refusals with status 200.
         Finding::Nothing | Finding::Plugin(_) | Finding::Unanswered | Finding::Malformed => {
             listed_status(table, head.status.as_u16())
                 .filter(|listed| *listed != Meaning::Store || !head.status.is_success())
@@ -250,8 +262,11 @@ fn listed(table: &SettleTable, head: &Parts, finding: Finding) -> Option<Meaning
     }
 }
 
-/// Who made the page, and whether the request was sent. A proxy that declares a release knows more than
-/// its page shows. But a timeout page is from the API, which therefore has the request.
+/// Which proxy made the error page, and whether it had sent the request.
+///
+/// If `Idempotency-Status` declares that a retry is safe, the proxy knows more than its page shows, so the page is
+/// ignored. The exception is the page of a timeout handler: it comes from the API, which therefore has the
+/// request.
 fn delivery(
     page: &proxies::ErrorPage<'_>,
     declared: Option<Declared>,

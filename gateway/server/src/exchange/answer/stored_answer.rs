@@ -1,4 +1,4 @@
-//! Converts an upstream response to the answer that is stored, and back.
+//! Converts an upstream's response to its stored form (`Answer`), and back.
 //!
 //! Trailers, the names of echoed ids, and what a protocol plugin remembers, are stored among the headers.
 //! Their names contain a colon, so no header can imitate them, and an earlier release leaves them out of
@@ -19,7 +19,7 @@ const TRAILER_PREFIX: &str = "trailer:";
 const ECHO_PREFIX: &str = "echo:";
 const REMEMBERED: &str = "plugin:remembered";
 
-/// The number of headers that the gateway adds to a stored answer.
+/// Spare capacity for the headers that the gateway adds to a replay.
 const GATEWAY_HEADERS: usize = 6;
 
 /// Drops the headers that belong to one connection, moment or client. This happens before the
@@ -56,7 +56,7 @@ pub(crate) fn replayed_trailers(context: &Context, trailers: &HeaderMap) -> Head
     header_map(stored_lines(trailers, "", &context.guard().replay_drop))
 }
 
-/// The valid ones of these lines.
+/// Builds a header map from these names and values, and drops invalid ones.
 pub(crate) fn header_map(lines: impl IntoIterator<Item = (String, Vec<u8>)>) -> HeaderMap {
     let mut headers = HeaderMap::new();
     lines.into_iter().for_each(|(name, value)| append(&mut headers, &name, value));

@@ -1,8 +1,9 @@
 //! Reads the body of a gRPC or Connect call, in which the client may stream.
 //!
-//! Only the schema says whether a call has one message. A client that streams may wait for an answer
-//! before it ends its body. So the key plugins are asked early, as soon as they have what they need: the
-//! head, or the first message. They would see the same of a call with one message.
+//! Only the schema, which the gateway lacks, says whether a call has one request message or several. A client that
+//! streams may wait for a response before it ends its body. So the key plugins run early, as soon as they have
+//! what they need: the head, or the first message. That is the same input as they get from a call with one
+//! message.
 
 use std::time::Duration;
 
@@ -27,26 +28,29 @@ pub(super) async fn read(
 ) -> Result<(), Stop> {
     let guard = request.context.guard();
     let may_stream = envelope.has_client_streams();
-    let refuses = may_stream && guard.stream.client_streams == ClientStreams::Refuse;
+    let refuses_streams = may_stream && guard.stream.client_streams == ClientStreams::Refuse;
     let needs_message = request.needs_body();
     let mut may_ask_early = may_stream;
     let mut scanner = EnvelopeScanner::new(envelope);
     loop {
         let scanned = reader.bytes().len();
-        let first = scanner.first_length().filter(|length| *length <= scanned);
+        let first_message = scanner.first_length().filter(|length| *length <= scanned);
         let has_several = scanner.messages() > 1;
-        let has_ended = if may_ask_early && (first.is_some() || !needs_message) {
+        let has_ended = if may_ask_early && (first_message.is_some() || !needs_message) {
+            // First read what has already arrived. The plugins run early only if the gateway would have to wait,
+            // or if there are several messages.
             let ready = (!has_several).then(|| reader.advance().now_or_never()).flatten();
             let Some(has_ended) = ready else {
                 may_ask_early = false;
-                let first = first.map(|length| Bytes::copy_from_slice(&reader.bytes()[..length]));
-                request.require_key(first).await?;
+                let first_message =
+                    first_message.map(|length| Bytes::copy_from_slice(&reader.bytes()[..length]));
+                request.require_key(first_message).await?;
                 continue;
             };
             has_ended
-        } else if refuses && has_several {
+        } else if refuses_streams && has_several {
             Err(Problem::ClientStream)
-        } else if refuses && first.is_some() {
+        } else if refuses_streams && first_message.is_some() {
             timeout(END_TIMEOUT, reader.advance()).await.unwrap_or(Err(Problem::ClientStream))
         } else {
             reader.advance().await

@@ -53,8 +53,8 @@ impl Unfinished<'_> {
         guard.missing_key == MissingKey::Forward || is_read(guard, method.as_str(), headers)
     }
 
-    /// Whether the request is forwarded because it lacks the scope's cookie. The rule of an overlap may
-    /// still find a scope, and a webhook's signature must still be verified.
+    /// Whether the request is forwarded because it lacks the scope's cookie. This is false during an overlap,
+    /// whose rule may still find a scope, and on a route that must verify a webhook's signature.
     pub(super) fn passes_without_scope(&self) -> bool {
         let context = self.context;
         let guard = self.context.guard();
@@ -85,7 +85,8 @@ impl Unfinished<'_> {
             Verdict::Unprotected(_) | Verdict::Undecided => return Ok(()),
         };
         let narrowed = Entries::of(&output.tracking.scope, &output.view);
-        // The scope of an overlap may be there.
+        // Leave the decision for later if the plugin's part of the scope does not resolve, or if the request may
+        // have the scope of an overlap.
         let (Ok(_), None) = (narrowed, self.context.route.old_keys(clock::wall).next()) else {
             return Ok(());
         };
@@ -109,8 +110,11 @@ impl Unfinished<'_> {
         }
     }
 
-    /// A request has no key only if no rule finds one: neither the route's, nor that of an overlap, nor
-    /// the plugins of 0.1.0. `body` is what the plugins may read as the body.
+    /// Runs the key plugins. `body` is what they may read as the body.
+    ///
+    /// A request has no key only if no key rule finds one: neither the route's, nor that of an *overlap* (earlier
+    /// key settings that stay in use after a policy change). The built-in plugins of release 0.1.0 (the *frozen*
+    /// plugins) must find none either.
     pub(super) async fn ask(&self, body: Option<Bytes>) -> Verdict {
         let Self { context, caller, .. } = self;
         // A signature covers the whole body, and is verified before any plugin runs.
@@ -123,6 +127,7 @@ impl Unfinished<'_> {
         let old = context.route.old_keys(clock::wall);
         let old = old.filter_map(|(old, usage)| (usage == OldRuleUse::Fully).then_some(old));
         let old: Vec<Option<&OldKeys>> = old.map(Some).collect();
+        // `None` stands for the route's current rule, which comes first.
         for old in [None].into_iter().chain(old) {
             let rule = old.map_or(context.rule(), OldKeys::rule);
             let is_frozen = |name: &String| context.generation.frozen_plugin(name).is_some();
@@ -165,6 +170,7 @@ impl Unfinished<'_> {
     }
 }
 
+/// Runs the plugins of one rule. The verdict is `Undecided` if a plugin fails or reads a body that is not there.
 async fn run(
     context: &Context,
     rule: KeyRule<'_>,

@@ -37,6 +37,7 @@ pub(crate) struct BodyReader {
     body: Body,
     buffer: BodyBuffer,
     limit: usize,
+    /// Whether `Content-Length` exceeds `limit`.
     is_declared_too_large: bool,
     deadline: BodyDeadline,
 }
@@ -86,6 +87,7 @@ impl BodyReader {
                 return Ok(false);
             }
         };
+        // Put the frame back, because the request may still be forwarded as a stream.
         self.body = Body::new(Resumed { first: Some(data), rest: std::mem::take(&mut self.body) });
         Err(refusal)
     }
@@ -108,7 +110,8 @@ impl BodyReader {
     }
 }
 
-/// A request body whose start was read. It keeps a known length, because some upstreams read no chunks.
+/// A request body whose start was already read. It keeps a known length, because some upstreams do not accept
+/// chunked bodies.
 struct Resumed {
     first: Option<Bytes>,
     rest: Body,

@@ -1,8 +1,10 @@
-//! Finds out whether a request has a key without knowing its caller, on a route with `missing_scope = "forward"`.
+//! Finds out whether a request has a key without knowing its caller. This is for routes with an authenticator and
+//! `missing_scope = "forward"`.
 //!
-//! Without a key it passes, so no service need be asked about it. It also passes with a credential that was not
-//! accepted, because a refresh often carries the expired token. With a key, or in any doubt, such a credential is
-//! refused: the API may still accept the token, and would run the retry again.
+//! A request without a key is forwarded unprotected, so no identity service has to be called for it. It is also
+//! forwarded if its credential was not accepted, because a request that refreshes a token often carries the
+//! expired one. If the request has a key, or may have one, such a credential is refused: the API may still accept
+//! the token, and would run a retry again.
 
 use bytes::Bytes;
 use http::header::CONTENT_ENCODING;
@@ -20,7 +22,9 @@ use crate::rules::auth::{Authenticated, Tenant};
 /// The longest body that is searched for a key.
 const BODY_BYTES_MAX: usize = 64 << 10;
 
-/// Stops the reading, unless the request may have a record by the authenticator of an overlap.
+/// Handles the body of a request whose credential was not accepted: the request is forwarded or gets `refusal`.
+/// The body is read to its end only if the authenticator of an overlap (earlier key settings that are still in
+/// use) has accepted the credential, so that the request may have a record.
 pub(super) async fn read(
     request: &Unfinished<'_>,
     refusal: &Problem,
@@ -34,7 +38,8 @@ pub(super) async fn read(
             while !reader.advance().await? {}
             Ok(())
         }
-        // After the refusal, its client would get a new credential, and no longer find the record.
+        // Report the body's problem instead of `refusal`. After `refusal`, the client would get a new credential,
+        // and would no longer find the record.
         Err(problem) if request.caller.details.refusal_without_record.is_some() => {
             Err(problem.into())
         }
@@ -45,8 +50,8 @@ pub(super) async fn read(
     }
 }
 
-/// Why the request passes whoever sends it, if its authenticator would call a service. That service often has a
-/// rate limit. What is read of the body is put back.
+/// The reason to forward the request unprotected without authenticating it, if there is one. This is checked only
+/// if the authenticator would call a service, which often has a rate limit. What is read of the body is put back.
 pub(crate) async fn passes_unasked(routed: &mut Routed) -> Result<Option<PassReason>, Problem> {
     let Routed { context, parts, params, body } = routed;
     let guard = context.guard();
@@ -68,11 +73,13 @@ pub(crate) async fn passes_unasked(routed: &mut Routed) -> Result<Option<PassRea
     }
 }
 
+/// Runs the key plugins on the head, and then on a short body. `None` if the request has a key, is refused, or is
+/// in doubt.
 async fn reason_to_pass(
     request: &Unfinished<'_>,
     reader: &mut BodyReader,
 ) -> Result<Option<PassReason>, Problem> {
-    // A plugin that makes its key from the caller would find none without one.
+    // Use a placeholder caller. Otherwise a plugin that derives its key from the caller would find no key.
     let somebody =
         Authenticated { principal: "unauthenticated".to_owned(), tenant: Tenant::default() };
     let auths = request.context.guard().auths();

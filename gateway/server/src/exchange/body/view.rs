@@ -1,4 +1,4 @@
-//! Builds the request that plugins see.
+//! Builds the *view*: the request as plugins see it.
 
 use bytes::Bytes;
 use http::request::Parts;

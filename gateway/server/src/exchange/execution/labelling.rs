@@ -1,4 +1,5 @@
-//! Makes the label of an execution. See [`crate::records::label`].
+//! Builds the *label* that is stored with a request's records. It has separate digests of the key and the caller,
+//! so that an operator can find a record by either. See [`crate::records::label`].
 
 use http::HeaderValue;
 use oncegate_policy::routes::{Mode, ScopeSource};
@@ -7,7 +8,7 @@ use super::stage::Keyed;
 use crate::base::headers::sole_value;
 use crate::records::label::{KeptKey, Label, key_digest, kind_digest, request_line};
 
-/// All records of the execution get the same label.
+/// The label of this request. All records of one execution get the same label.
 pub(crate) fn label_of(keyed: &Keyed) -> Label {
     let context = &keyed.buffered.context;
     let plan = &keyed.plan;
@@ -35,6 +36,7 @@ pub(crate) fn label_of(keyed: &Keyed) -> Label {
     }
 }
 
+/// Whether the gateway sends the key to the upstream.
 fn is_forwarded(keyed: &Keyed) -> bool {
     let context = &keyed.buffered.context;
     context.guard().mode == Mode::Enforce && context.key_header().is_some() && keyed.takes_key()
@@ -42,13 +44,13 @@ fn is_forwarded(keyed: &Keyed) -> bool {
 
 /// The host of the request, or else that of the route.
 pub(crate) fn host_of(keyed: &Keyed) -> Option<HeaderValue> {
-    let named = keyed.buffered.view.authority.as_str();
-    let named = Some(named).filter(|named| !named.is_empty());
-    let named = named.or(keyed.buffered.context.route.matcher.host.as_deref());
-    named.and_then(|host| HeaderValue::from_str(host).ok())
+    let host = keyed.buffered.view.authority.as_str();
+    let host = Some(host).filter(|host| !host.is_empty());
+    let host = host.or(keyed.buffered.context.route.matcher.host.as_deref());
+    host.and_then(|host| HeaderValue::from_str(host).ok())
 }
 
-/// The scope as a probe may name it. `None` for a credential.
+/// The value of the scope, for use in a probe request. `None` for a credential, a cookie or a shared scope.
 pub(crate) fn scope_of(keyed: &Keyed) -> Option<HeaderValue> {
     match &keyed.buffered.context.guard().scope {
         scope @ ScopeSource::Header(_) if scope.is_credential() => None,

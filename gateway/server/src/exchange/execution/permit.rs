@@ -1,9 +1,11 @@
-//! Permits: the right to execute, as a value.
+//! A *permit* is the right to execute a request, which the request gets by reserving its key in the store.
 //!
-//! [`Reserved`]: nothing was sent, so the key may be released. [`Dispatched`]: a byte may have been
-//! sent, so without a proof the key may only be finished or left unknown. Dropping a permit without
-//! a decision is a bug or a shutdown. It is counted and logged, and a background task decides
-//! safely.
+//! It has two types. With [`Reserved`], nothing was sent, so the key may be released. With [`Dispatched`], a byte
+//! may have been sent. The key may then be released only with a proof that the request was not executed. Otherwise
+//! the record is finished or left unknown.
+//!
+//! Dropping a permit without a decision is a bug or a shutdown. It is counted and logged, and a background task
+//! makes the safe decision.
 //!
 //! One permit can hold several records (see [`crate::exchange::keys::lookup`]). Each event goes to all of them, in
 //! the order of reservation. So if the gateway dies in between, the record that a retry reads first
@@ -51,7 +53,8 @@ impl Reserved {
         self.0.as_deref().expect("a permit holds its reservation until it is consumed")
     }
 
-    /// Two-phase routes: sends the dispatch command, and retries it if the reply is lost.
+    /// On a route with `two_phase`: sends the dispatch command, which marks the records as sent. Retries the
+    /// command if its reply is lost.
     ///
     /// A record that refuses the dispatch is removed from the permit. Usually it has another owner
     /// by now. But an earlier dispatch with a lost reply may have been applied, and its lease may
@@ -75,7 +78,7 @@ impl Reserved {
         Ok(DispatchVerdict::Go)
     }
 
-    /// An earlier attempt has an unknown outcome, so a release leaves the key unknown.
+    /// Notes that an earlier attempt has an unknown outcome. A release then leaves the key unknown.
     pub(crate) fn follow_unknown(&mut self) {
         if let Some(reservation) = &mut self.0 {
             reservation.doubt = Some(UnknownReason::AmbiguousStatus);
@@ -130,15 +133,16 @@ impl Dispatched {
         self.0.as_deref().expect("a permit holds its reservation until it is consumed")
     }
 
-    /// The answer is a stream. It may last for hours, so it does not count as running: its client's
-    /// connection and the limits of the route bound it.
+    /// Notes that the response is a stream. It may last for hours, so it no longer counts towards
+    /// `overload.max_running`. Its client's connection and the limits of the route bound it instead.
     pub(crate) fn begin_stream(&mut self) {
         if let Some(reservation) = &mut self.0 {
             (reservation.slot, reservation.untimed_since) = (None, Some(Instant::now()));
         }
     }
 
-    /// The answer begins to wait for memory. Returns the time.
+    /// Notes that the response begins to wait for memory, which pauses the call's timeout. Returns the current
+    /// time.
     pub(crate) fn begin_wait(&mut self) -> Instant {
         let now = Instant::now();
         if let Some(reservation) = &mut self.0 {
@@ -161,7 +165,8 @@ impl Dispatched {
         }
     }
 
-    /// From here on, the receipt of the key counts as that of this execution.
+    /// Forgets the serials, the random numbers that give this execution receipts of its own. From here on, the
+    /// receipt of the key counts as that of this execution. See `exchange/receipts/header.rs`.
     pub(crate) fn drop_serials(&mut self) {
         if let Some(reservation) = &mut self.0 {
             reservation.serials.clear();
@@ -182,11 +187,11 @@ impl Dispatched {
         }
     }
 
-    /// Stores the ending. Waits a bounded time for the store and then retries in the background,
-    /// because a lost ending would leave a finished execution unknown.
+    /// Stores the *ending*: the response, a tombstone, or an unknown outcome. Waits a bounded time for the store
+    /// and then retries in the background, because a lost ending would leave a finished execution unknown.
     ///
-    /// A large answer first waits for its turn. That time is not bounded: each turn before it is, by the
-    /// store's timeout.
+    /// A large response first waits for its turn to be written. That wait has no timeout, but the store's timeout
+    /// bounds each write ahead of it.
     pub(crate) async fn finish(mut self, ending: Ending) -> WriteResult {
         let overload = &self.reservation().gateway.overload;
         let bytes = answer_bytes(&ending);

@@ -1,8 +1,14 @@
-//! Tells a deliberate repeat from a duplicate, for `only_consecutive` and `keep_undelivered`.
+//! Tells a deliberate repeat, which runs again, from a duplicate, which gets the stored response. This matters for
+//! keys that are derived from a request's content.
 //!
-//! Each caller has one metadata value, its [`Deliveries`]. A request reads it **once, before it reserves**, and
-//! is judged by that copy. So a second click stays a duplicate, however long it waits and whatever its caller
-//! does meanwhile. A change is written before the client gets its answer, so the caller's next request finds it.
+//! With `only_consecutive`, an equal request runs again if its caller has sent another write in between, as in
+//! "star, unstar, star". With `keep_undelivered`, a response that reached no client is kept for longer, and its
+//! usual retention starts when it is delivered.
+//!
+//! Each caller has one metadata value in the store, its [`Deliveries`], which lists the responses that it has
+//! received. A request reads it **once, before it reserves**, and is judged by that copy. So a second click stays
+//! a duplicate, however long it waits and whatever its caller does meanwhile. A change is written before the
+//! client gets its response, so the caller's next request finds it.
 //!
 //! No request fails because of this value. If a read or write fails, a repeat is a duplicate.
 
@@ -31,7 +37,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// An entry outlives its record by this time, because the clocks of gateways differ.
 const CLOCK_MARGIN: Duration = Duration::from_secs(60);
 
-/// What a verdict shows of a finished record.
+/// What the store's reply to a reserve command (its verdict) shows of a finished record.
 #[derive(Clone, Copy)]
 pub(crate) struct Finished {
     /// When it was completed. A verdict has no such time for a tombstone.
@@ -54,7 +60,8 @@ impl Finished {
         }
     }
 
-    /// The store's time at the verdict. `None` if `record`, which was read after it, is another one.
+    /// The store's time when it gave the verdict: the record's expiry minus the time that was left. `record` was
+    /// read after the verdict. `None` if it is no longer the same record.
     fn store_time(self, record: &Record) -> Option<Timestamp> {
         let at = match record.state {
             State::Completed { at, .. } => Some(at),
@@ -86,7 +93,8 @@ pub(crate) async fn recall(keyed: &mut Keyed) {
     keyed.deliveries = Some(Box::new(Recalled { name, seen }));
 }
 
-/// Whether the record that gave `verdict` must be read for [`judge`].
+/// Whether this request may be a deliberate repeat, so that the record behind `verdict` must be read for
+/// [`judge`].
 pub(crate) fn may_give_way(keyed: &Keyed, identity: &Identity, verdict: &ReserveVerdict) -> bool {
     keyed.deliveries.as_ref().is_some_and(|recalled| recalled.seen.may_have_evidence())
         && keyed.plan.is_derived
@@ -108,7 +116,7 @@ pub(crate) fn judge(keyed: &Keyed, verdict: ReserveVerdict, record: &Record) -> 
     evidence.map_or(Action::Answer(verdict), Action::Replace)
 }
 
-/// The request's client is about to be told the outcome in the record under `identity`.
+/// Notes that the client is about to receive the outcome that is stored under `identity`.
 pub(crate) async fn note_replay(keyed: &Keyed, identity: &Identity, finished: Finished) {
     let context = &keyed.buffered.context;
     let Some(Recalled { name, seen }) =
@@ -129,18 +137,18 @@ pub(crate) async fn note_replay(keyed: &Keyed, identity: &Identity, finished: Fi
 /// What becomes of the answer of an execution.
 #[derive(Clone, Copy)]
 pub(crate) enum Delivery {
-    /// Its client gets it, and it is kept for this time.
+    /// The client gets the response, which is stored for this time.
     Now(Duration),
-    /// It has no client, and is kept for longer than its `retention`.
+    /// The client is gone, so the response is stored for `kept`, which is longer than its usual `retention`.
     Postponed { retention: Duration, kept: Duration },
     /// Neither of these.
     None,
 }
 
-/// The request was executed under the token `owner`, or may have been.
+/// Notes that the request was executed under the token `owner`, or may have been.
 ///
-/// A request that was released is no write. A client that follows a 307 sends two requests for one action, and
-/// the first one of a second click must not make the second one a repeat.
+/// A request whose key was released does not count as a write. A client that follows a 307 sends two requests for
+/// one action. In a second click, the first of them must not turn the second into a deliberate repeat.
 pub(crate) async fn note_execution(keyed: &Keyed, owner: &OwnerToken, delivery: Delivery) {
     let Some(Recalled { name, seen }) = keyed.deliveries.as_deref() else { return };
     let context = &keyed.buffered.context;
@@ -172,7 +180,7 @@ pub(crate) fn counts_unprotected(context: &Context, why: PassReason) -> bool {
     context.guard().only_consecutive
         && match why {
             PassReason::MissingKey => true,
-            // The call of a script, under `only_forms`.
+            // A bypass that no plugin asked for comes from `only_forms`: the request is a script's write.
             PassReason::Bypass => !context.protocol().is_bypassed(),
             PassReason::MissingScope
             | PassReason::PluginError
@@ -182,7 +190,7 @@ pub(crate) fn counts_unprotected(context: &Context, why: PassReason) -> bool {
         }
 }
 
-/// The caller of `view` sends a write that has no record.
+/// Notes that the caller of `view` sends a write that has no record.
 pub(crate) async fn note_unprotected(context: &Context, view: &plugin_host::Request) {
     let guard = context.guard();
     if let Ok(scope) = scope_or_fallback(guard, &guard.scope, view, Compat::Current) {
@@ -211,6 +219,7 @@ async fn change(context: &Context, name: &str, edit: impl Fn(&mut Deliveries)) {
     bounded(context, changing).await;
 }
 
+/// Runs a store call within `TIMEOUT`. A failure is logged, and gives `None`.
 async fn bounded<T>(context: &Context, call: impl Future<Output = Result<T, Error>>) -> Option<T> {
     let reason = match timeout(TIMEOUT, call).await {
         Ok(Ok(done)) => return Some(done),

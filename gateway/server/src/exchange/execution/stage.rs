@@ -1,4 +1,6 @@
-//! The values that each step passes to the next.
+//! The values that each step of a request passes to the next.
+//!
+//! The steps are: 1 route, 2 body, 3 derive, 4 reserve, 5 forward, 6 record, 7 respond. See `exchange.rs`.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -95,7 +97,8 @@ impl Buffered {
 pub(crate) struct Keyed {
     pub(crate) buffered: Buffered,
     pub(crate) plan: Plan,
-    /// What the caller had been told when the request arrived, if the route needs that.
+    /// The responses that the caller had received when the request arrived, if the route needs that. See
+    /// `repeats.rs`.
     pub(crate) deliveries: Option<Box<Recalled>>,
     /// Set when the request is sent, to recognise a retry that misses its record.
     pub(crate) watched: Option<ProtectedWrite>,
@@ -103,7 +106,8 @@ pub(crate) struct Keyed {
 
 /// A caller's deliveries, as a request has read them.
 pub(crate) struct Recalled {
-    /// Their name in the store. It may depend on headers, which the view loses when the request is sent.
+    /// The name under which the deliveries are stored. It may depend on headers, which the view loses when the
+    /// request is sent.
     pub(crate) name: String,
     pub(crate) seen: Deliveries,
 }
@@ -124,14 +128,14 @@ impl Keyed {
     }
 }
 
-/// After step 4.
+/// After step 4: either the request may execute, or it already has its reply.
 pub(crate) enum Decided {
     Execute(Granted),
     /// Another execution has the key. The reply is its answer, or says what state it is in.
     Answered(Box<Reply>),
 }
 
-/// The request has its permit.
+/// The request has its permit, the right to execute.
 pub(crate) struct Granted {
     pub(crate) permit: Reserved,
     pub(crate) keyed: Box<Keyed>,
@@ -144,7 +148,8 @@ pub(crate) struct Called {
     pub(crate) outcome: CallOutcome,
 }
 
-/// The result of one attempt. A stream continues.
+/// The result of one attempt: `Break` if the call has ended, or `Continue` with a response that is still
+/// streaming.
 pub(crate) type Sent = ControlFlow<CallOutcome, Box<http::Response<ResponseBody>>>;
 
 /// What is known about one upstream call.
@@ -193,9 +198,9 @@ pub(crate) enum Exit {
     Refused(Box<Reply>),
     /// The policy forwards the request without protection. Holds the reason, for logs and metrics.
     Unprotected(Box<Buffered>, PassReason),
-    /// The same for a request whose body is still arriving.
+    /// As `Unprotected`, for a request whose body is still arriving.
     Streamed(Box<Unguarded>, PassReason),
-    /// The store is away, and the policy forwards the request.
+    /// The store is unavailable, and the policy forwards the request.
     WithoutStore(Box<Keyed>),
 }
 

@@ -1,7 +1,8 @@
-//! Tells the detectors in `telemetry` about each write that may have run.
+//! Reports each write that may have run to the detectors in `telemetry`. They warn the operator about writes that
+//! a route should have protected, and about retries that missed their record and ran again.
 //!
-//! A write is reported when it has ended, because one that the upstream refuses is no evidence. So of two attempts
-//! that overlap, the one that ends last counts as the retry.
+//! A write is reported when it has ended, because one that the upstream refuses is no evidence. So of two
+//! concurrent attempts, the one that ends last counts as the retry.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -41,8 +42,8 @@ const ERROR_BYTES_MAX: usize = 4096;
 pub(crate) struct ProtectedWrite {
     /// `None` if no retry of it could be recognised.
     keyed: Option<(WriteKeys, ExecutedWrite)>,
-    /// Whether all writes to its endpoint can be expected to have a key. Not where one path serves many calls,
-    /// unless the key is in a header, which a client sends with each of them.
+    /// Whether all writes to its endpoint can be expected to have a key. That is false where one path serves many
+    /// calls, as with GraphQL, unless the key is in a header, which a client sends with each call.
     shows_keys: bool,
 }
 
@@ -69,7 +70,7 @@ impl ProtectedWrite {
         Self { keyed, shows_keys }
     }
 
-    /// Call it unless the key was freed. Without a `response`, the outcome is unknown.
+    /// Reports the write. Call it unless the key was freed. Without a `response`, the outcome is unknown.
     pub(crate) fn ended(
         &self,
         context: &Context,
@@ -105,7 +106,8 @@ impl ProtectedWrite {
     }
 }
 
-/// A machine with another guest is another caller, but two guests often have the same derived key.
+/// Identifies the caller for the detector. A machine, such as a storefront, may act for several guests, and each
+/// guest counts as another caller. That is not done for a derived key, which two guests often have in common.
 fn caller_digest(plan: &Plan) -> u64 {
     let has_guest = plan.before.iter().chain(&plan.after).any(|record| record.is_of_all_guests);
     match has_guest && !plan.is_derived {
@@ -120,18 +122,18 @@ fn count_key_misuse(context: &Context, method: &Method, plan: &Plan) {
     let detector = &context.gateway.misuse_detector;
     let operation = context.operation();
     let planned = &plan.primary;
-    let but_key = (operation, planned.scope, planned.fingerprint);
+    let all_but_key = (operation, planned.scope, planned.fingerprint);
     let is_per_call =
         |name: &String| context.generation.policy.properties_of(name).has_key_per_call;
     if !method.is_idempotent()
-        && detector.is_repeat_with_new_key(but_key, &planned.identity)
+        && detector.is_repeat_with_new_key(all_but_key, &planned.identity)
         && !context.guard().plugins.iter().any(is_per_call)
     {
         context.telemetry.key_misused(KeyMisuse::NewKey);
     }
-    let but_scope = (operation, plan.key.expose(), planned.fingerprint);
+    let all_but_scope = (operation, plan.key.expose(), planned.fingerprint);
     if matches!(context.guard().scope, ScopeSource::Header(_) | ScopeSource::Cookie { .. })
-        && detector.is_repeat_with_new_scope(but_scope, &planned.identity)
+        && detector.is_repeat_with_new_scope(all_but_scope, &planned.identity)
     {
         context.telemetry.key_misused(KeyMisuse::NewScope);
     }
@@ -145,13 +147,14 @@ pub(crate) struct UnprotectedWrite {
     uri: Uri,
     /// Why its own route has not protected it. `None` if that route has no guard.
     miss: Option<Miss>,
-    /// The same, if the route was expected to protect it.
+    /// Equal to `miss` if the route was expected to protect the write. Only then is the miss counted.
     counted: Option<Miss>,
     /// The guarded route that would have taken it with another method.
     with_other_method: Option<Arc<Route>>,
     /// The guarded route that would have taken it without a prefix, and the length of that prefix.
     after_prefix: Option<(Arc<Route>, usize)>,
-    /// With the digest of its body, which is needed only then.
+    /// The keys that the request carries, if any, and a hasher for its body. The body's digest is needed only with
+    /// keys.
     keys: Option<(WriteKeys, Arc<Mutex<BodyHasher>>)>,
     /// With fewer bytes, the upstream has not got the whole request.
     body_bytes_min: u64,
@@ -160,8 +163,8 @@ pub(crate) struct UnprotectedWrite {
 }
 
 impl UnprotectedWrite {
-    /// `why` is the reason for which a guarded route forwards the request. `None` for a read, where the policy
-    /// allows a second execution, and if nothing suggests that the write should be protected.
+    /// `why` is the reason for which a guarded route forwards the request. Returns `None` for a read, where the
+    /// policy allows a second execution, and if nothing suggests that the write should be protected.
     pub(crate) fn of(
         context: &Context,
         parts: &Parts,
@@ -250,7 +253,8 @@ impl UnprotectedWrite {
         (self.has_run == Some(true) && has_calls_in_body(&self.context)).then_some(self)
     }
 
-    /// GraphQL and JSON-RPC report errors with status 200. An error is short, so it is in the first piece.
+    /// Returns the same response, and checks its first chunk for an error. GraphQL and JSON-RPC report errors with
+    /// status 200. An error is short, so it fits into that chunk.
     pub(crate) fn follow_response(
         mut write: Option<Box<Self>>,
         response: Response<Body>,
@@ -349,7 +353,7 @@ fn is_unguarded_on_purpose(route: &Route) -> bool {
     route.guard.is_none() && !route.matcher.methods.is_empty()
 }
 
-/// In lower case, and without the port.
+/// The request's host, in lower case and without the port.
 fn host_of(parts: &Parts) -> Cow<'_, str> {
     let named = || parts.headers.get(header::HOST)?.to_str().ok();
     let host = parts.uri.host().or_else(named).unwrap_or_default();

@@ -1,7 +1,7 @@
-//! Buffers an upstream's answer, within the route's size limit and the memory budget.
+//! Buffers an upstream's response, within the route's size limit and the memory budget.
 //!
-//! An answer that finds no memory waits, which does not count towards the upstream's timeout. If that takes
-//! too long, it is passed on like one above `max_answer`.
+//! If the budget has no room, the response waits, and that time does not count towards the upstream's timeout. If
+//! the wait takes too long, the response is passed on without being stored, like one above `max_answer`.
 
 use std::pin::pin;
 
@@ -24,10 +24,11 @@ use crate::exchange::execution::permit::Dispatched;
 use crate::exchange::execution::stage::CallOutcome;
 use crate::exchange::request::context::Context;
 
-/// By this factor the memory for an answer without a length grows.
+/// The memory for a response without `Content-Length` grows in steps of this factor.
 const GROWTH: usize = 4;
 
-/// The limit for [`read`] in an execution. [`read_large`] continues after it.
+/// How much of a response may be read without asking the budget for memory. It is the limit for [`read`] in an
+/// execution. [`read_large`] continues after it.
 pub(crate) fn unasked_bytes(context: &Context) -> usize {
     context.guard().max_answer.min(context.gateway.overload.unasked_bytes())
 }
@@ -55,19 +56,21 @@ pub(crate) async fn read_large(
     let overload = &context.gateway.overload;
     let declared = head.headers.get(header::CONTENT_LENGTH);
     let declared: Option<usize> = declared.and_then(|length| length.to_str().ok()?.parse().ok());
-    let most = declared.unwrap_or(limit);
+    let bytes_max = declared.unwrap_or(limit);
     let mut allowed = unasked_bytes(context);
-    while allowed < most && most <= limit {
+    while allowed < bytes_max && bytes_max <= limit {
         allowed = declared.unwrap_or(allowed * GROWTH).min(limit);
         let mut memory = overload.room_at_once(allowed);
         if memory.is_none() {
-            // Wait for all that it can need. Answers that wait again and again could block each other.
-            allowed = most;
+            // Wait once for all the memory that the response can need. Responses that each hold some memory and
+            // wait for more could block each other.
+            allowed = bytes_max;
             let since = permit.begin_wait();
-            memory = permit.renewing(pin!(overload.room_for(most))).await;
+            memory = permit.renewing(pin!(overload.room_for(bytes_max))).await;
             deadline += since.elapsed();
         }
-        // Without its body, another answer might free a key although the operation has run.
+        // Give up only if the head shows a final result. Any other response is read even beyond the budget:
+        // without its body, it might free a key although the operation has run.
         if memory.is_none() && outcome_by_head(context.guard(), request, &head) == Outcome::Fresh {
             tracing::warn!(
                 identity = permit.reservation().identities(),
@@ -76,7 +79,7 @@ pub(crate) async fn read_large(
             );
             break;
         }
-        permit.hold(memory.or_else(|| overload.copy_of(2 * most)));
+        permit.hold(memory.or_else(|| overload.copy_of(2 * bytes_max)));
         let now = Instant::now();
         let timeout = permit.renewing_timeout(now, deadline.saturating_duration_since(now));
         (head, body) = tokio::select! {
@@ -91,7 +94,8 @@ pub(crate) async fn read_large(
     CallOutcome::TooLarge { head, body }
 }
 
-/// `count` gets the start of an answer above `limit`, which stays in memory until its client has it.
+/// Reads up to `limit` bytes. If the response is larger, what was read stays in memory until the client has it, so
+/// it goes through `count`, which can charge it to the budget.
 async fn read_body<B>(
     head: Box<Parts>,
     mut body: B,

@@ -1,4 +1,5 @@
-//! One attempt: sends the request upstream, and reads the answer or the head of a stream.
+//! Makes one attempt to call the upstream: sends the request, and reads the whole response, or only its head if it
+//! is a stream.
 
 use std::ops::ControlFlow;
 use std::pin::{Pin, pin};
@@ -106,12 +107,12 @@ async fn call(
     })
 }
 
-/// Whether an answer flows to the client before it is stored. Only a success does: the client must learn
-/// with the head what an error means for its key.
+/// Whether a response is streamed to the client before it is stored. Only a success is: the head of an error must
+/// already tell the client what the error means for its key.
 pub(crate) fn is_stream(guard: &Guard, response: &Response<impl hyper::body::Body>) -> bool {
     let headers = response.headers();
     let is_by_type = || match Framing::of(headers) {
-        // gRPC has an error in the head if nothing follows.
+        // With `grpc-status` in the head, a gRPC response has no messages.
         Some(Framing::Envelopes(_)) => !headers.contains_key("grpc-status"),
         Some(Framing::Text(TextFormat::Events)) => true,
         Some(Framing::Text(TextFormat::Lines) | Framing::Opaque)
@@ -119,7 +120,7 @@ pub(crate) fn is_stream(guard: &Guard, response: &Response<impl hyper::body::Bod
         {
             true
         }
-        // Trailers are announced for what is not known yet.
+        // A server announces trailers for values that it does not know yet, which suggests a stream.
         Some(_) | None => headers.contains_key(header::TRAILER),
     };
     let has_body = response.status().is_success() && !response.body().is_end_stream();

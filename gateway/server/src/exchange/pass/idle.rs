@@ -46,7 +46,7 @@ pub(super) struct ActivityBody<B> {
     body: B,
     activity: LastData,
     idle_timeout: Option<Duration>,
-    /// Made at the first wait. A small body usually arrives with its head.
+    /// Created when the body first has to wait. A small body usually arrives with its head, and needs no timer.
     timer: Option<Pin<Box<Sleep>>>,
 }
 

@@ -87,6 +87,8 @@ impl CorsRequest {
         mut reply: Reply,
     ) -> Reply {
         let grant_found = CorsGrant::of(reply.response.headers(), &self.origin);
+        // A *grant* is what the upstream allows this origin. Learn it from the upstream's responses, and add it to
+        // those that the gateway makes itself (`is_own`).
         match (grant_found, reply.is_own) {
             (Some(_), true) => {}
             (Some(grant), false) => gateway.cors_cache.insert(self.cache_key(), Some(grant)),
@@ -103,6 +105,7 @@ impl CorsRequest {
         reply
     }
 
+    /// What the upstream allows this origin, from the cache or else from a preflight request.
     async fn grant(&self, gateway: &Gateway) -> Option<CorsGrant> {
         let cors_cache = &gateway.cors_cache;
         if let Some(known) = cors_cache.get(self.cache_key()) {
@@ -127,8 +130,8 @@ impl CorsRequest {
         }
     }
 
-    /// Sends the preflight through the route that matches it. `None` if the upstream does not
-    /// answer.
+    /// Sends the preflight through the route that matches it. `None` if the upstream does not respond, and
+    /// `Some(None)` if it does not allow the origin.
     async fn preflight(&self, gateway: &Gateway, deadline: Instant) -> Option<Option<CorsGrant>> {
         let mut parts = self.preflight.clone();
         if let Some(peer) = parts.extensions.get::<Arc<Peer>>().cloned() {

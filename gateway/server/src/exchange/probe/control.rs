@@ -1,4 +1,6 @@
-//! Control probes: "never happened" counts only if a key that succeeded is found in the same round.
+//! Tests a probe before its "never happened" frees a key. A *probe* asks the upstream about a key with an unknown
+//! outcome. Its "never happened" counts only if the upstream also finds a *control key*, one that is known to have
+//! succeeded, in the same *round* of questions.
 //!
 //! A wrong path, or a proxy without its upstream, denies every key. That can begin and end at any time, so no
 //! round relies on an earlier one.
@@ -13,13 +15,15 @@ use super::request::{self, Inconclusive, Meaning, ProbeQuery};
 use crate::records::label::KeptKey;
 use crate::telemetry::recording::ProbeCapture;
 
+/// Which key a question is about.
 enum About {
     Unknown,
     Control,
 }
 
-/// The questions of a round. An outage can end after the first, so the unknown key is asked about again, between
-/// two controls. Twice, or a load balancer that alternates could send only the controls to a working instance.
+/// The questions of a round. An outage can end after the first question, so the unknown key is asked about again,
+/// between two controls. That is done twice: otherwise a load balancer that alternates could send only the
+/// controls to a working instance.
 const ROUND: [About; 5] =
     [About::Unknown, About::Control, About::Unknown, About::Unknown, About::Control];
 
@@ -34,15 +38,15 @@ pub(super) async fn confirm(probe: &Probe, unknown: &ProbeQuery, deadline: Insta
     let host = &unknown.asked.host;
     let controls = &context.gateway.probes.controls;
     let operation = context.operation();
-    let Some((success, fence)) = controls.choose(operation, host.as_ref()) else {
+    let Some((control_key, fence)) = controls.choose(operation, host.as_ref()) else {
         tracing::warn!(
             %operation,
             "the probe says \"never happened\", but this gateway knows no successful request to test it with; the key stays unknown until a request of the operation succeeds or is replayed here, or you resolve it"
         );
         return Meaning::StillUnknown(Inconclusive::NoControl);
     };
-    // A proxy may have lost the route of only one host.
-    let asked = KeptKey { host: host.clone(), ..success.clone() };
+    // Use the host of the unknown key, because a proxy may have lost the route of only that host.
+    let asked = KeptKey { host: host.clone(), ..control_key.clone() };
     let control =
         ProbeQuery { context: context.clone(), asked, fence, probed: ProbeCapture::default() };
     for about in &ROUND[1..] {
@@ -69,7 +73,7 @@ pub(super) async fn confirm(probe: &Probe, unknown: &ProbeQuery, deadline: Insta
                 Meaning::StillUnknown(why) => why,
             },
         };
-        controls.demote(operation, &success);
+        controls.demote(operation, &control_key);
         return Meaning::StillUnknown(why);
     }
     Meaning::Definite(Resolution::NeverHappened)

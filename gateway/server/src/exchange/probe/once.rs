@@ -1,5 +1,8 @@
-//! One probe, for a retry or in the background: reads the record, asks the upstream, and hands the answer
-//! to [`resolution`]. That decides whether "never happened" frees the key; "completed" counts at once.
+//! Runs one *probe*, which asks the upstream about a key with an unknown outcome, for a retry or in the
+//! background.
+//!
+//! It reads the record, asks the upstream, and hands the result to [`resolution`]. That module decides whether
+//! "never happened" frees the key. It does so only after a delay, whereas "completed" counts at once.
 
 use oncegate_core::internal::evidence::{self, AskedKey, Doubt, Evidence, Execution};
 use oncegate_core::{Fence, Identity, Record, Resolution, State};
@@ -30,8 +33,8 @@ pub(super) struct Subject<'a> {
 pub(super) enum Asker<'a> {
     /// A retry, which carries the key.
     Retry(&'a Origin),
-    /// The scheduler. It takes a kept key from the record's label, and another from `origin`. Its last try
-    /// waits until "never happened" can count.
+    /// The scheduler. With `keep_key` it takes the key from the record's label (its metadata in the store), and
+    /// otherwise from `origin`. Its last try waits until "never happened" can count.
     Background { origin: Option<&'a Origin>, is_last: bool },
 }
 
@@ -39,7 +42,8 @@ pub(super) enum Asker<'a> {
 pub(super) enum ProbeResult {
     /// The record is resolved or replaced: ask the store again.
     Done,
-    /// With the time from which "never happened" can count, if the probe was earlier.
+    /// The outcome is still unknown. Holds the time from which "never happened" can count, if the probe came
+    /// before it.
     StillUnknown(Option<Instant>),
     /// Nothing was asked, because "never happened" can count only from this time.
     Waiting(Instant),
@@ -109,6 +113,7 @@ pub(super) async fn probe_once(
     }
     let began = Instant::now();
     let asked_at = subject.clock.time_at(began, &record, context.guard().lease);
+    // When "never happened" begins to count, converted from the store's clock. `None` if it counts already.
     let counts_from = evidence::probes_count_from(&execution, &rules)
         .filter(|from| *from > asked_at)
         .map(|from| began + from.since(asked_at));
@@ -152,7 +157,8 @@ pub(super) async fn probe_once(
     if is_done { ProbeResult::Done } else { ProbeResult::StillUnknown(counts_from) }
 }
 
-/// `None` if the asker has no key, or the record's key was erased.
+/// Builds the query, and describes the key that it asks about. `None` if the asker has no key, or the record's key
+/// was erased.
 fn question(
     context: &Context,
     fence: Fence,
@@ -175,7 +181,8 @@ fn question(
     Some((ProbeQuery { context: context.clone(), asked: kept.clone(), fence, probed }, asked))
 }
 
-/// As [`store`], but without the answer if the record was erased. Only a retry of its caller brings one back.
+/// As [`store`], but without the response if an operator has erased the record. Only a retry by its caller may
+/// bring a response back.
 async fn store_unless_erased(
     context: &Context,
     subject: Subject<'_>,
@@ -238,7 +245,7 @@ async fn store(context: &Context, subject: Subject<'_>, found: Found) -> (&'stat
     (outcome, false)
 }
 
-/// The label for the metric.
+/// The metric label for a probe whose result is not accepted because of `doubt`.
 fn result_of(doubt: Doubt) -> &'static str {
     match doubt {
         Doubt::TooEarly | Doubt::OutsideRange => "too-early",

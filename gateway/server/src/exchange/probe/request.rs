@@ -1,4 +1,5 @@
-//! Builds and sends one probe request, and interprets its answer. It changes no record.
+//! Builds and sends one *probe*, a request that asks the upstream whether the execution of a key happened, and
+//! interprets the response. It changes no record.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -30,7 +31,8 @@ use crate::telemetry::recording::ProbeCapture;
 #[derive(Clone)]
 pub(crate) struct ProbeQuery {
     pub(crate) context: Context,
-    /// Has the host of the execution. One server may have many hosts, and know the key under only one.
+    /// The key and scope, with the host of the execution. One server may have many hosts, and know the key under
+    /// only one.
     pub(crate) asked: KeptKey,
     pub(crate) fence: Fence,
     /// Takes the answer if an operator is recording.
@@ -149,12 +151,12 @@ impl<'a> Prober<'a> {
 impl ProbeQuery {
     /// The input for a plugin. It never contains the `Authorization` header or a session cookie.
     fn for_plugins(&self) -> Result<plugin_host::Question, Inconclusive> {
-        let is_shared = match &self.context.guard().scope {
+        let may_reveal_scope = match &self.context.guard().scope {
             ScopeSource::Principal { .. } => true,
             scope @ ScopeSource::Header(_) => !scope.is_credential(),
             ScopeSource::Cookie { .. } | ScopeSource::Shared => false,
         };
-        let scope = match is_shared {
+        let scope = match may_reveal_scope {
             true => {
                 let value = self.asked.scope.as_ref().and_then(|value| value.to_str().ok());
                 Some(value.ok_or(Inconclusive::NotAskable)?.to_owned())
@@ -253,6 +255,7 @@ async fn judge_on_pool(
     blocking_pool.run(judging).await
 }
 
+/// If the execution completed and the policy says so, the probe's response is stored as the operation's response.
 fn keep_answer(probe: &Probe, finding: Meaning, answer: impl FnOnce() -> Resolution) -> Meaning {
     match (finding, probe.answer) {
         (Meaning::Definite(Resolution::DoneNotKept { .. }), ProbeAnswer::Probe) => {
@@ -277,20 +280,21 @@ fn judge(rules: &ProbeRules, status: u16, body: Option<&[u8]>) -> Meaning {
     }
 }
 
+/// Whether the JSON document has the expected value at the pointer.
 fn holds(value: &ProbeValue, document: Option<JsonText<'_>>) -> bool {
     let mut place = document;
     for step in value.pointer.steps() {
         let Some(parent) = place else { return false };
         // RFC 6901: digits without a leading zero.
-        let plain = step == "0" || !step.starts_with(['0', '+']);
-        let wanted = step.parse::<usize>().ok().filter(|_| plain);
+        let is_valid_index = step == "0" || !step.starts_with(['0', '+']);
+        let wanted = step.parse::<usize>().ok().filter(|_| is_valid_index);
         place = parent.member(step);
         parent.items(|index, item| place = (Some(index) == wanted).then_some(item).or(place));
     }
     place.is_some_and(|found| found.equals(&value.equals))
 }
 
-/// `None` if a substituted value would change the meaning of the request.
+/// Builds the request from the route's templates. `None` if a substituted value would change its meaning.
 fn request_of(rules: &ProbeRules, query: &ProbeQuery) -> Option<http::request::Parts> {
     let mut request = http::Request::new(());
     *request.method_mut() = Method::from_bytes(rules.method.as_bytes()).ok()?;

@@ -1,8 +1,10 @@
-//! The scheduler of background probes. Each operation with unknown keys has one task.
+//! Schedules background *probes*, the requests that ask the upstream about keys with an unknown outcome. Each
+//! operation with such keys has one task.
 //!
-//! A key comes from this gateway's memory, if a request has brought it, and is then probed `probe.tries`
-//! times. With `keep_key` it is in the store too. One gateway at a time probes those keys of an operation, as
-//! long as there are any. When it stops or dies, another takes over, and waits for `probe.after` anew.
+//! A key that this gateway has seen in a request is in its memory, and is probed `probe.tries` times. With
+//! `keep_key`, the key is in the store too (a *kept* key). The gateway that holds the operation's leader lock
+//! probes the kept keys, as long as there are any. When it stops or dies, another one takes over, and waits for
+//! `probe.after` anew.
 //!
 //! Every probe is made by the policy that serves at that moment.
 
@@ -68,6 +70,8 @@ pub(crate) async fn schedule_probes(gateway: Arc<Gateway>) {
     }
 }
 
+/// The operations that keep their keys, and have an entry in the store's index of unknown outcomes. An entry names
+/// its operation by a *mark*, the prefix of its owner token.
 fn operations_with_kept_keys(gateway: &Gateway) -> HashSet<Operation> {
     let generation = gateway.generation.load();
     let keeping = generation.policy.routes.iter().filter(|route| keeps_keys(route));
@@ -89,7 +93,7 @@ fn has_kept_keys(gateway: &Gateway, operation: &Operation) -> bool {
         && readable(&gateway.fleet.unknown.cached()).any(|entry| marks.contains(&entry.operation))
 }
 
-/// A record that cannot be read has no key to ask about.
+/// The entries of the index whose records can be read. Any other has no key to ask about.
 fn readable(index: &Current) -> impl Iterator<Item = &Entry> {
     index.with_resendable().filter(|entry| entry.reason != UnknownReason::Unreadable)
 }
@@ -103,8 +107,8 @@ fn keeps_keys(route: &Route) -> bool {
     route.guard.as_ref().is_some_and(|guard| guard.keep_key) && probe_of(route).is_some()
 }
 
-/// A record does not name its route. So if several routes have this operation, all must ask the same
-/// question of the same upstream.
+/// The route whose probe applies to this operation. A record does not name its route. So if several routes have
+/// this operation, all must ask the same question of the same upstream.
 fn route_of<'a>(policy: &'a PolicySet, operation: &Operation) -> Option<&'a Arc<Route>> {
     let mut routes = policy.routes.iter().filter(|route| route.operation == *operation);
     let first = routes.next()?;
@@ -120,15 +124,17 @@ fn route_of_kept<'a>(policy: &'a PolicySet, operation: &Operation) -> Option<&'a
     route_of(policy, operation).filter(|route| keeps_keys(route))
 }
 
-/// Today's route for a request that `then` has served. Another upstream would not know its key.
-fn successor_of<'a>(policy: &'a PolicySet, then: &Route) -> Option<&'a Arc<Route>> {
-    let is_same =
-        |route: &&Arc<Route>| route.operation == then.operation && route.matcher == then.matcher;
-    let route = policy.routes.iter().find(is_same).or_else(|| route_of(policy, &then.operation));
-    route.filter(|route| route.upstream.name == then.upstream.name)
+/// The current route for a request that `earlier` has served. `None` if the upstream has changed, because another
+/// upstream would not know the key.
+fn successor_of<'a>(policy: &'a PolicySet, earlier: &Route) -> Option<&'a Arc<Route>> {
+    let is_same = |route: &&Arc<Route>| {
+        route.operation == earlier.operation && route.matcher == earlier.matcher
+    };
+    let route = policy.routes.iter().find(is_same).or_else(|| route_of(policy, &earlier.operation));
+    route.filter(|route| route.upstream.name == earlier.upstream.name)
 }
 
-/// Returns when the operation has no key left to probe.
+/// Probes the keys of one operation, and competes for its leader lock. Returns when no key is left to probe.
 async fn run_operation(gateway: Arc<Gateway>, operation: Operation) {
     let is_leader = AtomicBool::new(false);
     let has_control = || gateway.probes.controls.has_any(&operation);
@@ -137,7 +143,8 @@ async fn run_operation(gateway: Arc<Gateway>, operation: Operation) {
     let holding = async {
         while has_work() {
             if has_kept_keys(&gateway, &operation) {
-                // A gateway that can free no key must not keep the leader lock from one that can.
+                // Without a control key (see `control.rs`), a gateway cannot free keys. It takes a separate lock,
+                // so that it does not keep the leader lock from a gateway that can.
                 let can_free = has_control();
                 let suffix = if can_free { "" } else { "+no-control" };
                 let leader_lock = LeaderLock::new(
@@ -203,6 +210,7 @@ impl Schedule {
     }
 }
 
+/// Runs the probes that are due, at most `PROBES_AT_ONCE` at a time. Only the leader includes the kept keys.
 async fn probe_due_keys(
     gateway: &Arc<Gateway>,
     operation: &Operation,
@@ -211,17 +219,17 @@ async fn probe_due_keys(
     let mut schedules = HashMap::<FencedKey, Schedule>::new();
     let mut due = VecDeque::new();
     let mut running = FuturesUnordered::new();
-    let mut round = Instant::now();
+    let mut next_round = Instant::now();
     loop {
         let now = Instant::now();
         let with_kept = is_leader.load(Ordering::Relaxed);
-        if round <= now {
+        if next_round <= now {
             schedules = current(gateway, operation, with_kept, schedules);
-            round = now + ROUND;
+            next_round = now + ROUND;
             for (key, schedule) in &mut schedules {
                 due.extend(schedule.next.take_if(|next| *next <= now).map(|_| *key));
                 if let Some(next) = schedule.next.filter(|_| !with_kept) {
-                    round = round.min(next.max(now + ROUND_MIN));
+                    next_round = next_round.min(next.max(now + ROUND_MIN));
                 }
             }
         }
@@ -233,7 +241,7 @@ async fn probe_due_keys(
         }
         let (key @ (identity, fence), progress, was_last) = tokio::select! {
             Some(ended) = running.next() => ended,
-            () = sleep_until(round) => continue,
+            () = sleep_until(next_round) => continue,
         };
         let Some(schedule) = schedules.get_mut(&key) else { continue };
         match progress {
@@ -249,7 +257,7 @@ async fn probe_due_keys(
             }
         }
         if let Some(next) = schedule.next.filter(|_| !with_kept) {
-            round = round.min(next.max(Instant::now() + ROUND_MIN));
+            next_round = next_round.min(next.max(Instant::now() + ROUND_MIN));
         }
     }
 }
@@ -287,7 +295,7 @@ fn current(
     schedules
 }
 
-/// Also returns whether it was the key's last try.
+/// Probes one key under its lock. Also returns whether that was the key's last try.
 async fn probe_key(
     gateway: &Arc<Gateway>,
     operation: &Operation,

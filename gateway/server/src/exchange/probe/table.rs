@@ -1,4 +1,7 @@
-//! The in-memory state of probes: the unknown keys that requests have brought, and the control keys.
+//! The in-memory state of *probes*, the requests that ask the upstream about keys with an unknown outcome.
+//!
+//! It has the unknown keys that this gateway has seen in requests, and the *control keys*: keys that are known to
+//! have succeeded, and with which a probe is tested.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
@@ -18,7 +21,8 @@ use crate::telemetry::recording::ProbeCapture;
 const ENTRIES_MAX: usize = 1000;
 /// The limit for the control keys of an operation.
 const CONTROLS_MAX: usize = 64;
-/// How often a host gets a new control key. An upstream that shows a key with a delay would always deny the latest.
+/// How often a host gets a new preferred control key. If the latest key were always used, an upstream that shows
+/// keys with a delay would always deny it.
 const CONTROL_EVERY: Duration = Duration::from_secs(60);
 
 /// The unknown keys that this gateway has seen in requests.
@@ -53,7 +57,7 @@ pub(crate) struct Origin {
 }
 
 impl Origin {
-    /// Whether its route puts the key into the label.
+    /// Whether its route has `keep_key`, and so stores the key with the record.
     pub(crate) fn was_kept(&self) -> bool {
         self.route.guard.as_ref().is_some_and(|guard| guard.keep_key)
     }
@@ -69,8 +73,8 @@ pub(crate) struct UnknownKey {
     pub(crate) host: Option<HeaderValue>,
 }
 
-/// Tells the time of a probe in terms of its record: a time in the record, plus the time since this gateway
-/// saw it. That is never too late, whatever this machine's wall clock says.
+/// Estimates the store's time at a probe: a time in the record, plus the time since this gateway saw it. The
+/// estimate is never ahead of the store, whatever this machine's wall clock says.
 #[derive(Default)]
 pub(crate) struct StoreClock(Mutex<Sighting>);
 
@@ -90,11 +94,12 @@ impl StoreClock {
         *self.0.lock() = Sighting::HungUp(Instant::now());
     }
 
-    /// `record` was read before `now`. `lease` is that of its route.
+    /// The estimate for `now`. `record` was read before `now`, and `lease` is that of its route.
     pub(crate) fn time_at(&self, now: Instant, record: &Record, lease: Duration) -> Timestamp {
         let written = match record.state {
             State::Unknown { at, .. } => at,
-            // The end of the lease may still be in the store's future.
+            // The end of the lease may still be in the store's future. So subtract one lease, which gives the last
+            // renewal.
             State::Dispatched { lease_until } => {
                 record.reserved_at.after(lease_until.since(record.reserved_at.after(lease)))
             }
@@ -206,9 +211,9 @@ impl Controls {
     }
 
     pub(crate) fn add(&self, operation: &Operation, asked: KeptKey, fence: Fence) {
-        let mut all = self.lock();
+        let mut by_operation = self.lock();
         let now = Instant::now();
-        let controls = all.entry(operation.clone()).or_default();
+        let controls = by_operation.entry(operation.clone()).or_default();
         controls.truncate(CONTROLS_MAX - 1);
         match controls
             .iter()
@@ -221,14 +226,14 @@ impl Controls {
         }
     }
 
-    /// A key of this host if there is one, because each host may have its own data.
+    /// Chooses a control key. It prefers one of this host, because each host may have its own data.
     pub(crate) fn choose(
         &self,
         operation: &Operation,
         host: Option<&HeaderValue>,
     ) -> Option<(KeptKey, Fence)> {
-        let all = self.lock();
-        let controls = all.get(operation)?;
+        let by_operation = self.lock();
+        let controls = by_operation.get(operation)?;
         let control = controls
             .iter()
             .find(|control| control.asked.host.as_ref() == host)
@@ -240,7 +245,8 @@ impl Controls {
         self.lock().contains_key(operation)
     }
 
-    /// Lets the next round try another key. The upstream may have deleted this one, or may only be away.
+    /// Moves a control key that failed to the end, so that the next round tries another. It is not removed: the
+    /// upstream may have deleted it, or may only be unavailable.
     pub(crate) fn demote(&self, operation: &Operation, asked: &KeptKey) {
         if let Some(controls) = self.lock().get_mut(operation) {
             let failed = controls

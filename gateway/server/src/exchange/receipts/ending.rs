@@ -1,4 +1,8 @@
-//! What the last answer of a request means for its key, and for the trust in its route's receipts.
+//! Decides what the last response of a request means for its key, on a route with receipts.
+//!
+//! The upstream *confirms* a response by repeating the request's receipt in it. A success without a confirmation
+//! shows that the upstream keeps no receipts, so the gateways stop trusting the route's setting. A request is *in
+//! doubt* if an earlier attempt may have run.
 
 use std::pin::pin;
 
@@ -20,7 +24,7 @@ use crate::exchange::request::reply::Reply;
 
 const TOO_MANY_REQUESTS: u16 = 429;
 
-/// Corrects what the answer would mean without receipts.
+/// Corrects `usual`, which is what the response would mean without receipts.
 pub(crate) async fn disposition(
     keyed: &Keyed,
     permit: &Dispatched,
@@ -39,7 +43,8 @@ pub(crate) async fn disposition(
     if has_acted {
         Box::pin(distrust(keyed, permit)).await;
     }
-    // A proxy that retries may send these after a commit. The retry then needs the serial, and so the record.
+    // A proxy that retries may respond with 429 or 5xx after the upstream has committed. The client's retry then
+    // needs this execution's serial (see `header.rs`), so the record that has it must not be released.
     let status = answer.head.status;
     let needs_record = usual.meaning == Meaning::Release
         && !permit.reservation().serials.is_empty()
@@ -73,7 +78,8 @@ pub(crate) fn open_outcome(keyed: &Keyed, permit: &Dispatched) -> Outcome {
     }
 }
 
-/// A stream has broken off. In plain HTTP, its head alone has shown a success.
+/// Handles a stream that has broken off. In plain HTTP its head alone shows a success, so a missing confirmation
+/// ends the trust in the route's receipts.
 pub(crate) async fn stream_cut(keyed: &Keyed, permit: &Dispatched, head: &Parts) {
     let answer = UpstreamAnswer::new(head, None, None, None);
     if keyed.plan.receipts.is_some()
@@ -84,11 +90,12 @@ pub(crate) async fn stream_cut(keyed: &Keyed, permit: &Dispatched, head: &Parts)
     }
 }
 
-/// Whether the upstream may have found this answer, which it had made for an earlier request. Its protocol then
-/// adapts it like a replay. `finding` is `None` for a stream.
+/// Whether the upstream may have made this response for an earlier request, and found it by the receipt. The
+/// protocol plugin then adapts it like a replay. `finding` is `None` for a stream.
 ///
-/// The contract does not mark a found answer. Without a doubt, as after a loss of the store, the signs are that
-/// the protocol misses the answer to this call, or that a stream has a known length.
+/// The upstream does not mark such a response. The usual sign is that the request is in doubt. If it is not, as
+/// after a loss of the store, the signs are that the protocol misses the result of this call, or that a stream has
+/// a known length.
 pub(crate) fn may_be_found(
     keyed: &Keyed,
     permit: &Dispatched,
@@ -106,7 +113,8 @@ pub(crate) fn may_be_found(
             ))
 }
 
-/// The reply to a request that went with its receipt and without a record. `reply` has the upstream's headers.
+/// The reply to a request that was sent with its receipt while the store was unavailable, and so has no record.
+/// `reply` has the upstream's headers.
 pub(crate) fn without_store(keyed: &Keyed, reply: Reply) -> Result<Reply, Problem> {
     let answer = reply.response.headers();
     match confirmation(keyed, &[], answer) {

@@ -1,8 +1,10 @@
-//! The header `Idempotency-Receipt` of a request, and what the answer's copy of it says.
+//! Writes the header `Idempotency-Receipt` of a request, and checks the copy that the upstream returns. A
+//! *receipt* is `ID.DIGEST`. The upstream stores it with its effect, and recognises a retry by it.
 //!
-//! A key that is made from the content comes again on purpose after its retention, and the key's receipt is then
-//! still there. So each execution of such a key has a random *serial*, which gives one more receipt. An answer that
-//! confirms only the key's receipt is from another execution, and the request goes again with only its own.
+//! A key that is derived from the content may be sent again on purpose after its retention, while the upstream
+//! still has the key's receipt. So each execution of such a key has a random *serial*, which gives it a second
+//! receipt. A response that confirms only the key's receipt is from another execution. A deliberate repeat is then
+//! sent again with only the serial's receipt.
 //!
 //! The key's receipt is sent too, because 0.4.0 and a gateway with a new store look for no other.
 
@@ -25,8 +27,9 @@ pub(super) enum Confirmation {
     OtherRequest,
     /// The response names the receipt of a key from the content, and not that of this execution.
     OtherExecution,
-    /// The same for a key that is an id. Such a request has a serial only during an overlap, or if it took over a record
-    /// of 0.5.0, which mistook some ids for content.
+    /// As `OtherExecution`, but for a key that is an id, so the response is that of an earlier attempt. Such a
+    /// request has a serial only during an overlap, or if it took over a record of 0.5.0, which mistook some ids
+    /// for content.
     EarlierAttempt,
     /// The answer names none of the ids.
     Missing,
@@ -44,7 +47,7 @@ pub(crate) fn attach(keyed: &mut Keyed, serials: &[Serial]) {
     keyed.buffered.parts.headers.insert(headers::RECEIPT, value);
 }
 
-/// Leaves out the receipts of keys that are made from the content.
+/// As `attach`, for a deliberate repeat: leaves out the receipts of keys that are derived from the content.
 pub(super) fn attach_for_repeat(keyed: &mut Keyed, serials: &[Serial]) {
     let of_ids = keyed.plan.receipts.iter().flat_map(|receipts| receipts.of_ids());
     let value = value_of(keyed, serials, of_ids.collect());
@@ -55,7 +58,8 @@ pub(super) fn is_confirmed(keyed: &Keyed, permit: &Dispatched, answer: &HeaderMa
     confirmation(keyed, &permit.reservation().serials, answer) == Confirmation::Confirmed
 }
 
-/// Databases may change the case of the digits.
+/// Compares the receipts in the response with the request's. Case is ignored, because databases may change the
+/// case of hexadecimal digits.
 pub(super) fn confirmation(keyed: &Keyed, serials: &[Serial], answer: &HeaderMap) -> Confirmation {
     let Some(receipts) = &keyed.plan.receipts else { return Confirmation::Missing };
     let lines = answer.get_all(headers::RECEIPT);
@@ -69,16 +73,17 @@ pub(super) fn confirmation(keyed: &Keyed, serials: &[Serial], answer: &HeaderMap
         if serials.iter().any(|serial| id_of(serial).eq_ignore_ascii_case(id)) {
             return Confirmation::Confirmed;
         }
-        for own in
+        for matching in
             receipts.list.iter().filter(|receipt| hex(&receipt.id.0).eq_ignore_ascii_case(id))
         {
             found = match serials.is_empty() {
-                true if hex(&own.digest).eq_ignore_ascii_case(digest) => {
+                true if hex(&matching.digest).eq_ignore_ascii_case(digest) => {
                     return Confirmation::Confirmed;
                 }
                 true => Confirmation::OtherRequest,
                 false
-                    if own.content_retention.is_none() || found == Confirmation::EarlierAttempt =>
+                    if matching.content_retention.is_none()
+                        || found == Confirmation::EarlierAttempt =>
                 {
                     Confirmation::EarlierAttempt
                 }
@@ -90,6 +95,7 @@ pub(super) fn confirmation(keyed: &Keyed, serials: &[Serial], answer: &HeaderMap
 }
 
 fn value_of(keyed: &Keyed, serials: &[Serial], of_key: Vec<&Receipt>) -> HeaderValue {
+    // Each receipt has 64 digits, a dot, 64 digits and a separator of two bytes.
     let mut text = String::with_capacity(131 * (serials.len() + of_key.len()));
     let mut add = |id: &str, digest: &[u8]| {
         let separator = if text.is_empty() { "" } else { ", " };
@@ -110,7 +116,8 @@ fn id_of(serial: &Serial) -> String {
     hex(&Sha256::digest(serial)[..])
 }
 
-/// A digest that a short column has cut is no receipt. It must not pass for that of another request.
+/// Splits a receipt into id and digest. `None` if the digest is malformed, as when a short database column has cut
+/// it. It must not be mistaken for the digest of another request.
 fn split(receipt: &str) -> Option<(&str, &str)> {
     let (id, digest) = receipt.trim().split_once('.')?;
     (digest.len() == 64 && digest.bytes().all(|digit| digit.is_ascii_hexdigit()))

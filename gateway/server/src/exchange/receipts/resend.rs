@@ -1,5 +1,8 @@
-//! Decides after each attempt whether the request is sent again while its client waits. If no confirmed answer
-//! comes, the record stays unknown, and the client's retry takes it over.
+//! Decides after each attempt whether a request with a receipt is sent again while its client waits.
+//!
+//! That is safe because the upstream recognises a request that has run by its *receipt*, and *confirms* a response
+//! by repeating the receipt in it. If no confirmed response comes, the record stays unknown, and the client's
+//! retry takes it over. A *doubt* is the reason why an earlier attempt may have run.
 
 use std::ops::ControlFlow;
 use std::pin::pin;
@@ -29,7 +32,7 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(125), Duration::from
 pub(crate) struct Resends {
     count: u32,
     timeouts: u32,
-    /// The key's receipt is that of an earlier execution.
+    /// Whether this request is a deliberate repeat: the key's receipt is that of an earlier execution.
     is_repeat: bool,
 }
 
@@ -66,6 +69,8 @@ impl Resends {
                     return Ok(self.unconfirmed(keyed, permit, sent).await);
                 }
             }
+            // The upstream has the key's receipt from another execution. Either send the request again without
+            // that receipt, or accept the response as this request's in the next pass of the loop.
             if permit.renewing(pin!(is_deliberate_repeat(keyed))).await? {
                 self.is_repeat = true;
                 attach_for_repeat(keyed, serials);
@@ -75,6 +80,8 @@ impl Resends {
         }
     }
 
+    /// Handles an attempt without a confirmation. Returns what to record, or waits and returns `None` if another
+    /// attempt is due.
     async fn unconfirmed(
         &mut self,
         keyed: &Keyed,
@@ -147,12 +154,13 @@ impl Resends {
 async fn is_deliberate_repeat(keyed: &Keyed) -> Result<bool, Problem> {
     let retention = keyed.plan.receipts.as_ref().and_then(|receipts| receipts.content_retention());
     let Some(retention) = retention else { return Ok(false) };
-    // The key had no record. That shows the end of its retention only in a store that is old enough.
+    // The key had no record. That proves the end of its retention only if the store is at least that old.
     let age = keyed.buffered.context.gateway.fleet.history.store_age().await;
     Ok(age.or(Err(Problem::Unconfirmed))? >= retention)
 }
 
-/// The doubt that another attempt may end, if there is one. Continues with an answer, whose meaning decides.
+/// Judges an attempt by its transport. `Break` has the doubt that another attempt could resolve, if there is one.
+/// `Continue` has a response, which `by_meaning` must judge.
 fn by_transport(
     sent: &Sent,
     doubt: Option<UnknownReason>,
@@ -171,7 +179,8 @@ fn by_transport(
     }
 }
 
-/// A refusal, a redirect, or an answer that asks for a pause, goes to the client.
+/// The doubt that another attempt could resolve after this response. `None` if the response goes to the client, as
+/// a refusal, a redirect, or a request for a pause does.
 async fn by_meaning(
     keyed: &Keyed,
     answer: UpstreamAnswer<'_>,

@@ -1,7 +1,11 @@
-//! Whether an answer shows that a handler has acted. Without a receipt, that ends exactly once for all callers. So
-//! nothing counts that a client can get from a framework with a wrong request.
+//! Decides whether a response shows that the upstream's handler has acted.
 //!
-//! The body alone shows an error of GraphQL or JSON-RPC, because the request's key may come from any plugin.
+//! If such a response lacks its receipt, the gateways stop trusting the route's `receipts = true`, and all callers
+//! lose the promise of exactly once. So no response counts that a client could provoke from a framework with a
+//! wrong request.
+//!
+//! Errors of GraphQL and JSON-RPC are recognised by the body alone, because the request's key may come from any
+//! plugin.
 
 use std::iter::from_fn;
 

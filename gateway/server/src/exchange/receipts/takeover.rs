@@ -1,4 +1,7 @@
 //! Decides whether a retry may take over a record with an unknown outcome.
+//!
+//! To *take over* is to reserve the record again and resend the request. That is safe only if the first attempt
+//! had a *receipt*, by which the upstream recognises a request that has run.
 
 use oncegate_store::Error;
 
@@ -12,13 +15,14 @@ use crate::records::label::{self, Serial};
 
 /// What a retry inherits from the execution that it continues.
 pub(crate) struct Takeover {
-    /// `None` if only the key's receipt can show whether it has run.
+    /// The random number that gave that execution a receipt of its own. `None` if only the key's receipt can show
+    /// whether it has run.
     pub(crate) serial: Option<Serial>,
 }
 
-/// `None` if the record must be held. The record itself must show that its request had a receipt: the route's
-/// setting says nothing about a record from before it. `follows_takeover` says that the request has taken over
-/// another of its records.
+/// `None` if the record must stay unknown. The record itself must show that its request had a receipt, because it
+/// may be older than the route's setting. `follows_takeover` says that the request has already taken over another
+/// of its records.
 pub(crate) async fn takeover(
     keyed: &Keyed,
     planned: &PlannedRecord,
@@ -33,7 +37,8 @@ pub(crate) async fn takeover(
         // It was resolved as not executed, or the store has lost it. Either way the key is free.
         return Ok(Some(Takeover { serial: None }));
     };
-    // The guest who has marked it also has an unknown record of its own.
+    // This is the record that the guests of a machine share (see `lookup/guests.rs`). Only the guest who made it
+    // may take it over. That guest also has an unknown record of its own, which is taken over first.
     if !planned.has_own_receipt() && owner::is_narrowed(&record.claim.owner) && !follows_takeover {
         return Ok(None);
     }

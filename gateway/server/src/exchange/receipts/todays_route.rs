@@ -1,4 +1,5 @@
-//! Asks whether a request is sent again, for the route that today's policy gives it.
+//! Decides whether a request with a receipt may be sent again after a failure. It asks the policy that serves now,
+//! which may have been reloaded since the request began.
 
 use std::sync::Arc;
 
@@ -15,8 +16,9 @@ pub(crate) fn is_sent_again(keyed: &Keyed, fence: Option<Fence>) -> bool {
         && may_resend(request, request.context.operation(), fence.unwrap_or(Fence(u64::MAX)))
 }
 
-/// A request keeps its generation in all else. But an operator who has turned receipts off may roll the API back
-/// at once.
+/// Whether the current policy allows resending a request of the operation `sent_as`. For everything else, a
+/// request keeps the policy that it began with. But an operator who has turned receipts off may at once roll the
+/// API back to a version that keeps none.
 pub(super) fn may_resend(request: &Buffered, sent_as: &Operation, fence: Fence) -> bool {
     let Buffered { context, view, .. } = request;
     let trust = &context.gateway.fleet.receipts;

@@ -37,7 +37,8 @@ struct Completion {
 }
 
 impl Completion {
-    /// `Fresh` keeps the outcome of the response. A late outcome is missing after a shutdown or a bug.
+    /// Applies the outcome that became known after the response, as at the end of a stream. `Fresh` changes
+    /// nothing. `late` is `None` only after a shutdown or a bug.
     fn with_late_outcome(self, late: Option<LateOutcome>) -> Self {
         match late {
             Some(LateOutcome { outcome: Outcome::Fresh, .. }) => self,

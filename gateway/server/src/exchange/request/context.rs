@@ -20,7 +20,7 @@ use crate::rules::generation::Generation;
 use crate::telemetry::recording::PendingCapture;
 use crate::telemetry::traces::Trace;
 
-/// The gateway, the route, and the policy generation that the request started with.
+/// The gateway, the route, and the *generation* (the loaded policies and plugins) that the request started with.
 ///
 /// The steps clone it often. A clone changes only this request's reference count, and none that
 /// threads share.
@@ -63,7 +63,7 @@ impl Context {
         self.route.guard.as_ref().expect("only guarded routes go beyond the route step")
     }
 
-    /// The rule for the identities and fingerprints of a guarded route.
+    /// The key settings of a guarded route, which decide its identities and fingerprints.
     ///
     /// # Panics
     /// As [`Context::guard`].
@@ -102,8 +102,8 @@ impl Context {
         self.gateway.recordings.start_capture(&self.generation, &self.route, view)
     }
 
-    /// Completes the view of a request whose body is read: adds the trace id for the log lines of
-    /// plugins, and shows it to the route's protocol plugin.
+    /// Completes the *view* (the request as plugins see it) after the body is read: adds the trace id for the log
+    /// lines of plugins, and hands the view to the route's protocol plugin.
     pub(crate) fn adopt(&self, view: plugin_host::Request) -> Arc<plugin_host::Request> {
         let trace_id = self.telemetry.trace.as_ref().and_then(Trace::id);
         let view = Arc::new(plugin_host::Request { trace_id, ..view });

@@ -1,6 +1,8 @@
 //! Applies a route's contract to a request and its answer: echoed headers, retry advice for SDKs,
 //! and OASIS Repeatable Requests. `Problem::describe` applies the rules for refusals.
 //!
+//! A *contract* is the settings that make the gateway's responses match those of a published API.
+//!
 //! The headers are added last, to every kind of answer, and are never stored.
 
 use std::sync::Arc;
@@ -22,8 +24,8 @@ use crate::base::problem::{Problem, Retry};
 /// A longer header is not echoed, because proxies in front limit the size of a response's head.
 pub(crate) const ECHO_BYTES_MAX: usize = 1024;
 
-/// How far a client's clock may be ahead. A later `Repeatability-First-Sent` would still pass long
-/// after the record has expired.
+/// How far a client's clock may be ahead. With a `Repeatability-First-Sent` further in the future, a retry would
+/// still be accepted long after its record has expired.
 const CLOCK_AHEAD_MAX: Duration = Duration::from_secs(5 * 60);
 
 const UNAUTHORIZED: u16 = 401;
@@ -84,7 +86,7 @@ impl ContractRequest {
         for (name, value) in
             [(contract.should_retry.clone(), advice), (Some(headers::REPEATABILITY_RESULT), result)]
         {
-            // The `headers` of a refusal win.
+            // A value that the contract sets in the `headers` of this refusal takes precedence.
             if let (Some(name), Some(value)) = (name, value)
                 && !(is_refusal && headers.contains_key(&name))
             {

@@ -1,5 +1,5 @@
-//! The application protocol of a request. The steps reach all protocol-specific behaviour through this
-//! module, and name no protocol themselves.
+//! Handles the application protocol of a request, such as gRPC or GraphQL. The steps that serve a request reach
+//! all protocol-specific behaviour through this module, and name no protocol themselves.
 //!
 //! | question | answered by | asked by |
 //! |---|---|---|
@@ -7,9 +7,9 @@
 //! | How is a refusal written? | [`refusal`] | `present` |
 //! | What does a replay adapt to the retry? | [`replay`], [`ProtocolPlugin::adapt`] | `respond`, `present` |
 //!
-//! **To add a protocol, write a plugin.** Only two are known here. gRPC with its relatives is framing,
-//! and needs no setting. Persisted GraphQL documents are older than protocol plugins, and existing plugins
-//! report them by an attribute.
+//! **To add a protocol, write a plugin.** Only two are built in. gRPC, with gRPC-Web and Connect, is a matter of
+//! framing, and needs no setting. The support for persisted GraphQL documents is older than protocol plugins, and
+//! existing key plugins report such a document by an attribute.
 
 mod content;
 mod graphql;
@@ -43,8 +43,8 @@ use crate::base::pass_reason::PassReason;
 use crate::base::problem::Problem;
 use crate::exchange::gateway::Gateway;
 
-/// How long a gRPC call waits for a running execution if its route does not say. A hedging client sends
-/// twins, and cancels all of them if one is refused.
+/// How long a gRPC call waits for a running execution if its route does not say. A hedging client sends several
+/// copies of a call, and cancels all of them if one is refused.
 const RPC_WAIT: Duration = Duration::from_secs(30);
 
 /// What is known about the protocol of one request.

@@ -37,7 +37,7 @@ impl From<&Problem> for LateOutcome {
 }
 
 impl LateOutcome {
-    /// Keeps the response of a shadow route, and counts it under this outcome.
+    /// Leaves the upstream's response on a shadow route unchanged, and counts it under this outcome.
     pub(crate) fn apply_to(self, reply: Reply) -> Reply {
         let Self { outcome, reason } = self;
         Reply { outcome, reason, is_shadow: true, ..reply }
@@ -93,7 +93,7 @@ impl Reply {
         Self { outcome, ..self }
     }
 
-    /// Makes the client's connection keep to the `Retry-After` of the problem `overloaded`.
+    /// After the problem `overloaded`, makes the client's connection wait for the time in `Retry-After`.
     pub(crate) fn back_off_if_overloaded(&mut self) {
         if self.is_own && self.reason == Some(Problem::Overloaded.reason()) {
             self.response.extensions_mut().insert(BackOff(Duration::from_secs(1)));
@@ -119,10 +119,11 @@ impl Reply {
         self
     }
 
-    /// Replaces the response of a refusal by the application's own, if there is one.
-    pub(crate) fn relaying(mut self, own: Option<&Response<Bytes>>) -> Self {
-        let Some(own) = own else { return self };
-        let mut response = own.clone().map(Body::from);
+    /// Replaces the response of a refusal by `upstream_refusal`, the application's own, if there is one. The
+    /// gateway's status and retry headers stay.
+    pub(crate) fn relaying(mut self, upstream_refusal: Option<&Response<Bytes>>) -> Self {
+        let Some(upstream_refusal) = upstream_refusal else { return self };
+        let mut response = upstream_refusal.clone().map(Body::from);
         for name in [headers::STATUS, headers::RETRY] {
             if let Some(value) = self.response.headers_mut().remove(&name) {
                 response.headers_mut().insert(name, value);

@@ -1,5 +1,7 @@
-//! The spellings of a request's path. The head keeps the client's bytes, which go upstream. Plugins,
-//! keys and fingerprints get the spelling by which the route was found.
+//! Finds the route of a request, and keeps track of the two spellings of its path.
+//!
+//! The request's head keeps the client's bytes, which go upstream. Plugins, keys and fingerprints get the *filed*
+//! path: the normalised spelling by which the route was found.
 
 use std::borrow::Cow;
 use std::fmt::Display;
@@ -10,11 +12,11 @@ use oncegate_policy::routes::{MatchedRoute, PolicySet, ResolvedPath};
 
 use crate::base::problem::Problem;
 
-/// An extension of a head whose path is filed in another spelling.
+/// The filed path, as an extension of the request's head. It is set only if it differs from the path in the head.
 #[derive(Clone)]
 struct FiledPath(String);
 
-/// An extension of a head whose path must not get a derived key.
+/// An extension of the request's head which says that its path is ambiguous, and must not get a derived key.
 #[derive(Clone)]
 struct AmbiguousPath;
 

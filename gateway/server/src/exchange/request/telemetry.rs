@@ -25,7 +25,7 @@ pub(crate) struct Telemetry {
     attributes: OnceLock<Vec<(String, String)>>,
     /// 0 until the request is sent upstream.
     fence: AtomicU64,
-    /// Microseconds plus one. 0 means that the step did not run.
+    /// The duration of each step, in microseconds plus one. 0 means that the step did not run.
     steps: [AtomicU32; TimedStep::ALL.len()],
     has_ended: AtomicBool,
     is_credential_blamed: AtomicBool,
@@ -139,8 +139,8 @@ impl Telemetry {
     /// Measures a step that began at `since`, whatever its result. Moves `since` to its end, where the
     /// next step begins.
     ///
-    /// The caller pins the step: an async function that takes a future by value reserves space for it
-    /// twice, and steps have kilobytes.
+    /// The caller pins the step: an async function that takes a future by value reserves space for it twice, and
+    /// the future of a step has a size of kilobytes.
     pub(crate) async fn timed<T>(
         &self,
         step: TimedStep,

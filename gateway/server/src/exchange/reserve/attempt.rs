@@ -1,4 +1,5 @@
-//! One attempt to reserve all records of a request's plan.
+//! One attempt to reserve all records in a request's *plan*. Usually that is one record, but earlier key settings
+//! or releases can add more.
 //!
 //! The records are reserved in the order of the plan (see [`crate::exchange::keys::lookup`]). A request may
 //! execute only if it gets all of them. Otherwise it releases those that it got.
@@ -71,7 +72,8 @@ pub(crate) enum ReserveError {
     Unreadable,
     /// The store wrote the reservation, but too few replicas confirmed it.
     NotReplicated,
-    /// The store has the mark of a move. This is no outage: the operation may have run on the other store.
+    /// The store is marked because its records are being moved. This is no outage: the operation may have run on
+    /// the other store.
     Marked,
     /// Too many executions are running. The store was not asked.
     Overloaded,
@@ -144,7 +146,8 @@ pub(crate) async fn reserve_all(
             Action::Skip => {}
             Action::Withhold => refusal = refusal.or(Some(Err(ReserveError::Withheld))),
             Action::Answer(verdict @ ReserveVerdict::Unknown { .. }) => {
-                // After the refusal of its credential, a client would get a new one, and run the operation again.
+                // Prefer "unknown" to `Withheld`. After a refusal of its credential, a client would get a new one,
+                // and run the operation again.
                 refusal.take_if(|first| matches!(first, Err(ReserveError::Withheld)));
                 refusal = refusal.or(Some(refused(verdict)));
             }
@@ -170,10 +173,11 @@ pub(crate) async fn reserve_all(
             }
         }
     }
+    // This caller may get an existing record, but must not execute.
     if keyed.buffered.caller.refusal_without_record.is_some() {
         refusal.get_or_insert(Err(ReserveError::Withheld));
     }
-    let claims = (0..records.len()).map(|at| (records[at].identity, records[at].claim));
+    let claims = (0..records.len()).map(|index| (records[index].identity, records[index].claim));
     if refusal.is_none()
         && let Err(error) = context.gateway.store.confirm_claims(attempt.started, claims).await
     {
@@ -216,11 +220,13 @@ struct Attempt<'a> {
     keyed: &'a Keyed,
     on_unknown: OnUnknown,
     owner: OwnerToken,
-    /// Before the first command, so the lease never ends later here than in the store.
+    /// The time before the first command. The lease is counted from it, so it never ends later here than in the
+    /// store.
     started: Instant,
-    /// With a fence: a record that is reserved. Without: a command that may still be applied.
+    /// What to release unless the attempt succeeds. An entry with a fence is a reserved record. One without is a
+    /// command that may still be applied.
     to_release: Vec<(Identity, Option<Fence>)>,
-    /// The label of the next record.
+    /// The label (metadata for searches and probes) to store with the next record.
     label: Label,
     /// One for each record that was taken over.
     takeovers: Vec<Takeover>,
@@ -325,10 +331,11 @@ impl<'a> Attempt<'a> {
         loop {
             let mut fingerprint = planned.fingerprint;
             if verdict == ReserveVerdict::Mismatch {
-                let all =
+                let fingerprints =
                     lookup::fingerprints(buffered.lookup_input(), plan, &planned.identity).await;
-                let all = all.map_err(ReserveError::PluginFailed)?;
-                for other in all.into_iter().filter(|other| *other != planned.fingerprint) {
+                let fingerprints = fingerprints.map_err(ReserveError::PluginFailed)?;
+                for other in fingerprints.into_iter().filter(|other| *other != planned.fingerprint)
+                {
                     (verdict, fingerprint) = (self.send(planned, other).await?, other);
                     if verdict != ReserveVerdict::Mismatch {
                         break;
@@ -369,7 +376,7 @@ impl<'a> Attempt<'a> {
             Ok(Some(record)) => record,
             Ok(None) => return Ok(Action::Repeat),
             Err(error) if needs_record => return Err(error),
-            // Without a proof, the request is a duplicate.
+            // Without evidence of a deliberate repeat, the request is a duplicate.
             Err(_) => return Ok(Action::Answer(verdict)),
         };
         let mut action = match needs_record {
@@ -439,8 +446,10 @@ impl<'a> Attempt<'a> {
             context.generation.overlap_watch.count(context.operation(), until);
         }
         let lease = lease(context.guard());
-        let own = (self.takeovers.len() < records.len()).then_some(self.label.serial);
-        let serials = self.takeovers.iter().map(|takeover| takeover.serial).chain(own);
+        // A record that was taken over keeps its serial, and new records have this attempt's. If any record has
+        // none, the list is empty.
+        let new_serial = (self.takeovers.len() < records.len()).then_some(self.label.serial);
+        let serials = self.takeovers.iter().map(|takeover| takeover.serial).chain(new_serial);
         let mut serials = serials.collect::<Option<Vec<_>>>().unwrap_or_default();
         serials.sort_unstable();
         serials.dedup();

@@ -1,11 +1,15 @@
-//! `Idempotency-Status` in an upstream's answer: what it declares, and whether that is about this request.
+//! Reads `Idempotency-Status` in an upstream's response, and decides whether it is about this request.
+//!
+//! With this header, the API, a proxy or a second gateway behind this one (an *inner* gateway) declares whether
+//! the request was executed.
 //!
 //! An API may call a service behind another gateway, and copy the headers of that call's error into its
 //! own answer, as Express does. "Released" is then about the nested call, while the API has run.
 //!
-//! A key cannot tell the two apart, because an API should pass its key on. `Via` can: a request that a
-//! gateway has forwarded has it, and a call that an API makes does not. So a gateway marks what it says
-//! to a request without that `Via`. No gateway believes a marked answer: it was meant for somebody else.
+//! The key cannot tell a nested call from a forwarded request, because an API should pass its key on. `Via` can: a
+//! gateway adds itself to `Via` when it forwards a request, and a call that an API makes has no such entry. So if
+//! a request has no such entry, a gateway adds `Idempotency-Hop: first` to a release or a refusal. A gateway that
+//! receives this header knows that the status was meant for somebody else, and does not believe it.
 
 use http::{HeaderMap, HeaderValue, header};
 
@@ -27,7 +31,7 @@ pub(super) enum Declared {
     /// It was executed, now or earlier.
     Executed,
     Unknown,
-    /// One of the first two, about a call that the API made.
+    /// `Released` or `Refused`, but copied from a nested call that the API made.
     Copied,
 }
 
@@ -35,7 +39,8 @@ impl Declared {
     pub(super) fn of(headers: &HeaderMap) -> Option<Self> {
         Some(match Self::stated(headers)? {
             Self::Released | Self::Refused if headers.contains_key(headers::HOP) => Self::Copied,
-            // Any proxy can set this, and it describes only the last try.
+            // Any proxy can declare a release. If a proxy has retried the request, that describes only the last
+            // try.
             Self::Released if proxies::shows_retry(headers) => Self::Unknown,
             stated @ (Self::Released
             | Self::Refused
@@ -50,6 +55,7 @@ impl Declared {
         matches!(self, Self::Released | Self::Refused)
     }
 
+    /// What the header says, without checking which request it is about.
     fn stated(headers: &HeaderMap) -> Option<Self> {
         match Outcome::parse(headers.get(headers::STATUS)?.to_str().ok()?)? {
             Outcome::Released => Some(Self::Released),
@@ -79,7 +85,7 @@ impl Declared {
     }
 }
 
-/// This gateway's place on the way of a request.
+/// Whether this gateway is the first one that a request passes.
 #[derive(Clone, Copy)]
 pub(crate) struct Hop {
     is_first: bool,
@@ -93,7 +99,8 @@ impl Hop {
         Self { is_first: !entries.any(|entry| entry.trim_ascii().ends_with(VIA_NAME)) }
     }
 
-    /// Marks a reply that would free a key at an outer gateway, unless one has sent the request.
+    /// Adds `Idempotency-Hop: first` to a reply that would free a key at an outer gateway, unless a gateway has
+    /// forwarded the request.
     pub(crate) fn mark(self, reply: &mut Reply) {
         let headers = reply.response.headers_mut();
         if self.is_first

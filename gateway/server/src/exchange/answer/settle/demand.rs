@@ -1,6 +1,6 @@
-//! Recognises refusals that ask for the same request again: with a payment, a precondition or a nonce,
-//! or later. Such a refusal is not the operation's answer. If it were stored, the request that it asks
-//! for would get it as a replay.
+//! Recognises upstream errors that ask for the same request again: with a payment, a precondition or a nonce, or
+//! after throttling. Such an error is not the operation's result, so it frees the key. If it were stored, the
+//! repeated request would get it as a replay.
 //!
 //! These statuses also report final results, such as a declined card. So each rule needs evidence from
 //! the answer or the request. Without it, the status keeps its usual meaning.
@@ -15,7 +15,8 @@ use serde_json::{Map, Value};
 
 use crate::base::framing::is_compressed;
 
-/// A larger body is not read. The longest usual one is a price of x402 with a schema of the result.
+/// A larger body is not read. The longest usual one is a price in the payment protocol x402, with a schema of the
+/// result.
 const BODY_BYTES_MAX: usize = 64 << 10;
 
 /// The request headers that make a write conditional (RFC 9110, 13.1; RFC 4918, 10.4).
@@ -60,8 +61,8 @@ pub(super) fn proof(request: &HeaderMap, head: &Parts, body: Option<&[u8]>) -> O
     }
 }
 
-/// x402 sends `X-Payment` in version 1, and `Payment-Signature` in version 2. Any other `Payment-*`
-/// header counts too, because a false "yes" only keeps the answer final.
+/// Whether the request has a payment. x402 sends `X-Payment` in version 1, and `Payment-Signature` in version 2.
+/// Any other `Payment-*` header counts too, because a false "yes" only means that the response stays final.
 fn carries_payment(request: &HeaderMap) -> bool {
     request.keys().any(|name| name == "x-payment" || name.as_str().starts_with("payment-"))
         || has_payment_scheme(request, header::AUTHORIZATION)

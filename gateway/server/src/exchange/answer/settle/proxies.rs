@@ -1,9 +1,10 @@
-//! Recognises answers that a proxy or a timeout handler made instead of the service.
+//! Recognises error responses that a proxy or a timeout handler made instead of the service, to tell whether the
+//! request was never sent or may have run.
 //!
-//! The status alone does not show whether the request was sent. One proxy answers 503 when it
-//! cannot connect, another also when the service aborts in the middle of the work. So this file
-//! lists the answers of known proxies, each with the documentation or source that says when it is
-//! given. To add a proxy, add a pattern. An answer that matches no pattern is the service's own.
+//! The status alone does not show whether the request was sent. One proxy responds with 503 when it cannot
+//! connect, another also when the service aborts in the middle of the work. So this file lists the responses of
+//! known proxies, each with the documentation or source that says when it is given. To add a proxy, add a pattern.
+//! A response that matches no pattern is the service's own.
 //!
 //! The list cannot be complete. `settle.require_evidence` covers the pages that are missing.
 

@@ -1,7 +1,8 @@
-//! Reads the errors that proxies report in `Proxy-Status` (RFC 9209).
+//! Reads the errors that proxies report in `Proxy-Status` (RFC 9209), to tell whether the request was never sent
+//! or may have run.
 //!
-//! A parser of structured fields, such as sfv, refuses the whole field for one flaw, and keeps only the last
-//! `error` of a member. Either could hide that the request may have run.
+//! The header is parsed by hand. A parser of structured fields, such as sfv, refuses the whole field for one flaw,
+//! and keeps only the last `error` of a member. Either could hide that the request may have run.
 
 use http::HeaderMap;
 use oncegate_policy::responses::Delivery;

@@ -1,8 +1,10 @@
-//! The one function that decides whether an answer frees a key.
+//! Makes the final decision about an upstream's response: store it, release the key so that a retry runs again, or
+//! leave the outcome unknown.
 //!
-//! Several sources may propose a release, each with its own proof. None of them checks the others. Every
-//! proposal passes the same two checks here: the route must not say otherwise, and nothing in the answer
-//! may show an execution. A new proof gets both without further code.
+//! Several sources (see `Opinions`) may propose a release, each with its own proof that the request was not
+//! executed. None of them checks the others. Every proposal passes the same two checks here: the route's status
+//! lists must not say otherwise, and nothing in the response may show an execution. A new proof gets both checks
+//! without further code.
 
 use http::StatusCode;
 use oncegate_core::{Judgement, Meaning, Proof};
@@ -23,12 +25,13 @@ pub(super) enum ShownExecution {
 #[derive(Clone, Copy)]
 pub(super) struct Opinions {
     pub(super) status: StatusCode,
-    /// By the route's `settle.plugin`.
+    /// What the route's `settle.plugin` says.
     pub(super) by_plugin: Option<Meaning>,
-    /// By the route's lists in `settle`, without the defaults.
+    /// What the route's status lists in `settle` say, without the defaults.
     pub(super) listed: Option<Meaning>,
+    /// What the header `Idempotency-Status` says.
     pub(super) declared: Option<Declared>,
-    /// By the protocol, or else by the status.
+    /// What the protocol says, or else what the status means.
     pub(super) usual: Judgement,
 }
 
@@ -47,7 +50,8 @@ pub(super) fn verdict(opinions: Opinions, execution: impl FnOnce() -> ShownExecu
     }
 }
 
-/// The meaning by the route, the header, and the usual rules, in this order.
+/// The meaning before the check for an execution. A declared unknown outcome wins. Then come the plugin, the
+/// header `Idempotency-Status`, and the usual rules. The route's lists can veto a release by the last two.
 fn proposal(Opinions { status, by_plugin, listed, declared, usual }: Opinions) -> Judgement {
     let by_answer = match (declared, by_plugin) {
         (Some(Declared::Unknown), _) => return Judgement::Unknown,
@@ -66,6 +70,7 @@ fn proposal(Opinions { status, by_plugin, listed, declared, usual }: Opinions) -
     }
 }
 
+/// What `Idempotency-Status` shows of an execution.
 fn declared_execution(Opinions { status, declared, .. }: Opinions) -> ShownExecution {
     match declared {
         Some(Declared::Copied | Declared::Unknown) => ShownExecution::Possible,

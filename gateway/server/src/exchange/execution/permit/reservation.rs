@@ -1,7 +1,9 @@
-//! The records that a permit holds, and the store commands that renew, finish and release them.
+//! The records that a request has reserved, and the store commands that renew, finish and release them. A
+//! *permit*, the request's right to execute, wraps one `Reservation`.
 //!
-//! While an owner has no lease, its record can be resolved or erased. It then reads the notes of
-//! [`crate::records::intervention`] before it writes or raises an alert.
+//! The request is the *owner* of these records, and must keep renewing their lease. If the lease ends, an operator
+//! or a probe can resolve or erase a record, and leaves a note in the store. So an owner that has lost its lease
+//! reads the notes of [`crate::records::intervention`] before it writes or raises an alert.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -33,7 +35,7 @@ const RELEASE_RETRY_FOR: Duration = Duration::from_secs(600);
 /// The first and the longest delay between retries of a write.
 pub(super) const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
 
-/// The state of both permits.
+/// The state inside a `Reserved` or a `Dispatched` permit.
 pub(crate) struct Reservation {
     pub(crate) gateway: Arc<Gateway>,
     pub(crate) operation: Operation,
@@ -42,8 +44,8 @@ pub(crate) struct Reservation {
     pub(crate) lease: Duration,
     /// The shortest retention of a record whose outcome is not known.
     pub(crate) keep_unknown: Duration,
-    /// By this gateway's monotonic clock, counted from before the reserve command. After this time
-    /// the store may treat the reservation as abandoned.
+    /// When the lease ends by this gateway's monotonic clock, counted from before the reserve command. After this
+    /// time the store may treat the reservation as abandoned.
     pub(crate) lease_ends: LeaseEnd,
     /// For the limit of live keys in a scope.
     pub(crate) scope: ScopeDigest,
@@ -51,14 +53,15 @@ pub(crate) struct Reservation {
     pub(crate) slot: Option<ExecutionSlot>,
     /// The memory of the answer, until it is stored.
     pub(crate) memory: Option<Charge>,
-    /// Since when the call's timeout does not run: its answer is a stream, or has waited for memory.
+    /// When the call's timeout was suspended, because the response is a stream or has waited for memory.
     pub(crate) untimed_since: Option<Instant>,
     /// Whether a lease has ended before it was extended.
     pub(crate) lease_has_lapsed: AtomicBool,
     /// Why an earlier attempt may have run, also one whose record was taken over. While this is
     /// set, a release leaves the outcome unknown.
     pub(crate) doubt: Option<UnknownReason>,
-    /// With receipts: the serials of its records, if each has one.
+    /// On a route with receipts: the serials of the records, if every record has one. A serial is a random number
+    /// that gives one execution a receipt of its own.
     pub(crate) serials: Vec<Serial>,
     /// The digests of its label, for the stored response.
     pub(crate) label: Label,
@@ -108,7 +111,8 @@ impl Drop for PendingLoss<'_> {
     }
 }
 
-/// After a slow reserve command, less than the whole lease is left.
+/// When the lease is first renewed. After a slow reserve command less than the whole lease is left, so this waits
+/// for at most half of the rest.
 pub(super) fn first_renewal(reservation: &Reservation, now: Instant) -> Instant {
     let left = reservation.lease_ends.at().saturating_duration_since(now);
     now + renewal_interval(reservation).min(left / 2)
@@ -117,6 +121,7 @@ pub(super) fn first_renewal(reservation: &Reservation, now: Instant) -> Instant 
 /// A third of the lease, minus a jitter of up to 20 %, so that gateways do not renew in step.
 fn renewal_interval(reservation: &Reservation) -> Duration {
     let third = reservation.lease / 3;
+    // The first byte of the owner token, from 0 to 255.
     let jitter =
         reservation.records.first().map_or(0, |claimed| u32::from(claimed.claim.owner.0[0]));
     third - third * jitter / (5 * 256)
@@ -141,7 +146,7 @@ impl Reservation {
         self.lease_ends.set(at);
     }
 
-    /// Whether others may have taken this owner for dead, now or earlier.
+    /// Whether the lease has ended, now or earlier, so that others may have mistaken this owner for dead.
     fn has_lost_lease(&self) -> bool {
         self.lease_ends.is_over() || self.lease_has_lapsed.load(Ordering::Relaxed)
     }
@@ -153,6 +158,7 @@ impl Reservation {
             || ending.is_some_and(|ending| !matches!(ending, Ending::Unknown { .. }))
     }
 
+    /// Reads the note that a resolution has left if it removed this record.
     async fn removal(&self, claimed: &ClaimedRecord) -> Result<Option<Removal>, Error> {
         intervention::removal(&self.gateway.store, &claimed.identity, claimed.claim.fence).await
     }
@@ -177,8 +183,8 @@ impl Reservation {
         loop {
             let sent_at = Instant::now();
             let renewals = self.records.iter().map(|claimed| self.renew(claimed));
-            let reservation = futures::future::join_all(renewals).await;
-            if reservation.iter().all(|reservation| *reservation) {
+            let renewed = futures::future::join_all(renewals).await;
+            if renewed.iter().all(|renewed| *renewed) {
                 self.set_lease_end(sent_at + self.lease);
             }
             tokio::time::sleep(renewal_interval(self)).await;
@@ -204,11 +210,11 @@ impl Reservation {
         false
     }
 
-    /// The record is resolved, or has another owner.
+    /// Handles a renewal that the store refused, because the record is resolved or has another owner.
     async fn renewal_refused(&self, claimed: &ClaimedRecord, command: &'static str) {
         // End the lease, so that a request that is not sent yet never is.
         self.lease_ends.set(Instant::now());
-        // If this read fails, the ending finds the other owner.
+        // If this read fails, the other owner is noticed later, when the ending is written.
         let found = self.gateway.store.peek(&claimed.identity).await;
         if found.is_ok_and(|record| record.is_some_and(|record| record.claim != claimed.claim)) {
             self.taken_over(claimed, None, command).await;
@@ -252,6 +258,7 @@ impl Reservation {
         false
     }
 
+    /// Keeps trying to store the ending, after the client has stopped waiting for the write.
     async fn finish_late(&self, claimed: &ClaimedRecord, ending: &Ending, started: Instant) {
         let until = started + claimed.retention.min(FINISH_RETRY_FOR);
         if self.try_finish(claimed, ending, until, None, true).await.is_none() {
@@ -368,7 +375,7 @@ impl Reservation {
         }
     }
 
-    /// Another owner has the key. That is no violation if the key was rightly freed.
+    /// Reports that another owner has the key, unless a resolution has rightly freed it.
     async fn taken_over(
         &self,
         claimed: &ClaimedRecord,
@@ -381,7 +388,8 @@ impl Reservation {
     }
 
     fn superseded(&self, claimed: &ClaimedRecord, command: &'static str) {
-        // The upstream runs only one of the two.
+        // If the request was sent with a receipt, a takeover is expected: the upstream runs only one of the two
+        // attempts.
         let Claim { owner, fence } = claimed.claim;
         if self.gateway.fleet.receipts.resendable().has(&prefix_of(&owner), fence) {
             return;
@@ -395,7 +403,8 @@ impl Reservation {
         );
     }
 
-    /// The record was missing, and is written again. The store has lost it, unless a resolution removed it.
+    /// Reports that the record was missing, and has been written again. The store has lost it, unless a resolution
+    /// removed it.
     async fn restored(&self, claimed: &ClaimedRecord, violation: Violation, command: &'static str) {
         if let Ok(Some(_)) = self.removal(claimed).await {
             tracing::error!(
@@ -431,7 +440,7 @@ impl Reservation {
     }
 }
 
-/// The ending as an erasure leaves it.
+/// The ending without its response, for a record that an operator has erased.
 fn without_answer(ending: &Ending) -> Ending {
     match *ending {
         Ending::Completed(ref answer) => {

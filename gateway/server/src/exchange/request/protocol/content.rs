@@ -10,10 +10,11 @@ use crate::base::blocking_pool::small_content;
 use crate::exchange::gateway::Gateway;
 use crate::records::overload::Room;
 
-/// The content, and the window of its decoder or the copy that is split into messages.
+/// The memory to reserve, as a multiple of the size limit: once for the content, and once for the decoder's window
+/// or for the copy that is split into messages.
 const COPIES: usize = 2;
 
-/// A decompressed body. Keep it while its bytes are in use.
+/// A decompressed body. It holds its share of the memory budget, so keep it while its bytes are in use.
 pub(crate) struct Content<'a> {
     pub(crate) bytes: Bytes,
     _room: Option<Room<'a>>,

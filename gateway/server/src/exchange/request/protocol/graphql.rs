@@ -1,8 +1,8 @@
-//! GraphQL: results under the status of a failure, and requests that name a persisted document instead of
-//! sending its text.
+//! Interprets GraphQL responses in two cases: an error status whose body still has a result, and a request that
+//! names a *persisted document* instead of sending its text.
 //!
-//! A server that does not know the document answers with an error, and the client repeats the request
-//! with the text. That first answer must not be stored as the operation's answer.
+//! A server that does not know the document responds with an error, and the client repeats the request with the
+//! text. That error must not be stored as the operation's response.
 //!
 //! If neither the request nor the policy says that the document is a mutation, it may be a query, and is
 //! executed each time. Only an unknown outcome stays on record. So a client that sends the text after a
@@ -40,8 +40,9 @@ impl PersistedDocument {
         })
     }
 
-    /// The plugin bypassed the request. It can still get a key, from the client or from an earlier
-    /// record, and then counts as a mutation. The text is that of `plugins/built-in/crates/graphql`.
+    /// Reads the reason for which a plugin bypassed the request. The request can still get a key, from the client
+    /// or from an earlier record, and then counts as a mutation. The text must match that in
+    /// `plugins/built-in/crates/graphql`.
     pub(super) fn from_bypass(reason: &str) -> Option<Self> {
         reason.starts_with("a persisted document").then_some(Self::Mutation)
     }
@@ -89,15 +90,17 @@ pub(super) fn has_result(head: &Parts, body: &[u8], limit: usize) -> bool {
         // Other APIs have `data` and `errors` too, but no paths.
         let is_graphql = depth.is_some() || media_type(head).contains("graphql");
         data.members(|name, value| has_field |= name != "__typename" && !value.is_null());
+        // `depth` is the length of the longest error path. An error in a nested field shows that its top-level
+        // field was resolved.
         depth > Some(1) || is_graphql && has_field
     };
     let decompressed = decompress(&head.headers, body, limit);
     let Some(answer) = JsonText::parse(decompressed.as_deref().unwrap_or(body)) else {
         return false;
     };
-    let mut is_in_batch = false;
-    answer.items(|_, result| is_in_batch = is_in_batch || is_resolved(result));
-    is_in_batch || is_resolved(answer)
+    let mut is_resolved_in_batch = false;
+    answer.items(|_, result| is_resolved_in_batch = is_resolved_in_batch || is_resolved(result));
+    is_resolved_in_batch || is_resolved(answer)
 }
 
 fn each_error<'a>(result: JsonText<'a>, mut each: impl FnMut(JsonText<'a>)) {

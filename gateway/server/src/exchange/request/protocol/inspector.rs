@@ -1,4 +1,5 @@
-//! Reads an upstream's answer as it passes, and finds what the protocol says about the outcome.
+//! Reads an upstream's response as it passes, and finds what the application protocol (gRPC, Connect, or that of a
+//! plugin) says about the outcome.
 //!
 //! A client stops reading at the message that ends its call, even if the HTTP body goes on. That message
 //! is held back until the record is stored. Otherwise the client's next request could overtake the write.
@@ -23,7 +24,9 @@ use crate::exchange::gateway::Gateway;
 pub(crate) enum Finding {
     /// The HTTP status decides.
     Nothing,
+    /// The route's protocol plugin has interpreted the response.
     Plugin(Meaning),
+    /// The status of a gRPC or Connect call.
     Rpc(RpcEnding),
     /// The stream has ended without the message that answers the request. The outcome is unknown, and a
     /// replay would leave the retry waiting.
@@ -61,7 +64,9 @@ pub(crate) struct Inspector<'a> {
 enum Mode {
     /// The body is one message, which is inspected at the end.
     Whole,
+    /// The envelopes of gRPC or Connect.
     Envelopes(EnvelopeScanner),
+    /// A stream of text, whose messages a plugin interprets one by one.
     Messages(Splitter, Meanings),
     Malformed,
 }
@@ -69,8 +74,10 @@ enum Mode {
 /// What a plugin has said about the messages so far.
 #[derive(Default)]
 struct Meanings {
+    /// The most cautious meaning so far: `Unknown` before `Store` before `Release`.
     strictest: Option<Meaning>,
     has_failed: bool,
+    /// Whether the message that ends the call has arrived.
     has_last: bool,
     /// The current piece is over the limit, and passes without being read.
     is_skipping: bool,
@@ -205,6 +212,7 @@ impl<'a> Inspector<'a> {
             Mode::Envelopes(scanner) => RpcEnding::of_envelopes(head, &scanner, trailers)
                 .map_or(Finding::Malformed, Finding::Rpc),
             Mode::Messages(_, mut meanings) => {
+                // No message had a meaning. Ask the plugin what an empty response means.
                 if let (Some(plugin), None) = (plugin, meanings.strictest) {
                     meanings.add(plugin, head, Some(Bytes::new())).await;
                     if meanings.strictest == Some(Meaning::Unknown) {

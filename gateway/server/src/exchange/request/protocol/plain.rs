@@ -1,4 +1,5 @@
-//! Plain HTTP: what a replay adapts to the retry's headers.
+//! Adapts a replayed response to the plain HTTP headers of the retry: `Origin`, `Accept-Encoding` and
+//! `Last-Event-ID`.
 
 mod decompress;
 

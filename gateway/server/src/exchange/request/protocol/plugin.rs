@@ -1,5 +1,7 @@
-//! The route's protocol plugin: the first one of `key` that interprets answers, writes refusals or adapts
-//! replays.
+//! Calls the route's *protocol plugin*, which adds support for an application protocol such as JSON-RPC.
+//!
+//! It is the first plugin in the route's `key` list that interprets responses, writes the gateway's errors, or
+//! adapts replays to the retry.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
@@ -40,11 +42,12 @@ struct Inner {
     operation: Operation,
     name: String,
     plugin: Arc<Plugin>,
-    /// As it was sent.
+    /// The request as the client sent it.
     request: Arc<Request>,
     max_body: usize,
     /// The plugin's view of a large or compressed request.
     kept: OnceLock<(Arc<Request>, Charge)>,
+    /// What the plugin has extracted from the request for later replays.
     remembered: OnceLock<Vec<u8>>,
 }
 
@@ -60,6 +63,7 @@ impl Inner {
             return plugin.manifest().view(request, *max_body);
         }
         let view = plugin.manifest().view(&Arc::new(request.with_route(&request.route)), *max_body);
+        // A view that points into the request's own body needs no further memory.
         let is_shared = request.body.as_ptr_range().contains(&view.body.as_ptr());
         if let Some(charge) =
             gateway.overload.room_to_keep(if is_shared { 0 } else { view.body.len() })
@@ -121,12 +125,12 @@ impl ProtocolPlugin {
         let is_large_request =
             kept.get().map_or_else(|| may_be_large(request), |(view, _)| is_large(&view.body));
         let result = if is_large_request || message.is_some_and(|body| is_large(body)) {
-            let own = Arc::clone(&self.0);
-            let of_message = message.map_or(0, Bytes::len);
+            let inner = Arc::clone(&self.0);
+            let message_bytes = message.map_or(0, Bytes::len);
             let reading = async move {
-                let request = own.kept.get().map_or(&own.request, |(view, _)| view);
-                let content = || of_message + content_bytes(request, own.max_body);
-                let _room = own.gateway.overload.answer_readers.room(content).await;
+                let request = inner.kept.get().map_or(&inner.request, |(view, _)| view);
+                let bytes_to_parse = || message_bytes + content_bytes(request, inner.max_body);
+                let _room = inner.gateway.overload.answer_readers.room(bytes_to_parse).await;
                 call.await
             };
             gateway.answer_pool.run(reading).await
@@ -143,7 +147,8 @@ impl ProtocolPlugin {
     /// Asks what replays will need of this request. Call it before the request is executed.
     pub(crate) async fn remember(&self) -> Result<(), Problem> {
         if self.0.plugin.protocol_exports().remember {
-            let call = |own: Arc<Inner>| async move { own.plugin.remember(&own.view()).await };
+            let call =
+                |inner: Arc<Inner>| async move { inner.plugin.remember(&inner.view()).await };
             let _ = self.0.remembered.set(self.call(None, call).await?);
         }
         Ok(())
@@ -161,14 +166,15 @@ impl ProtocolPlugin {
     ) -> Result<Option<Interpretation>, Problem> {
         let answer = answer_of(head, message.clone());
         let call =
-            |own: Arc<Inner>| async move { own.plugin.interpret(&own.view(), &answer).await };
+            |inner: Arc<Inner>| async move { inner.plugin.interpret(&inner.view(), &answer).await };
         self.call(message.as_ref(), call).await
     }
 
     /// `None` leaves the refusal to the gateway, also if the plugin fails.
     pub(super) async fn refuse(&self, why: &GatewayRefusal) -> Option<Response<Bytes>> {
         let why = self.0.plugin.protocol_exports().refuse.then(|| why.clone())?;
-        let call = |own: Arc<Inner>| async move { own.plugin.refuse(&own.view(), &why).await };
+        let call =
+            |inner: Arc<Inner>| async move { inner.plugin.refuse(&inner.view(), &why).await };
         self.call(None, call).await.ok()?
     }
 
@@ -180,8 +186,9 @@ impl ProtocolPlugin {
     ) -> Result<Adapted, Problem> {
         let answer = answer_of(head, Some(message.clone()));
         let about = Arc::clone(about);
-        let call =
-            |own: Arc<Inner>| async move { own.plugin.adapt(&own.view(), &answer, &about).await };
+        let call = |inner: Arc<Inner>| async move {
+            inner.plugin.adapt(&inner.view(), &answer, &about).await
+        };
         self.call(Some(message), call).await
     }
 
@@ -206,6 +213,7 @@ impl ProtocolPlugin {
             whole = decompressed(overload, &mut head.headers, &whole).unwrap_or(whole);
             body = Body::from(whole.clone());
         }
+        // For a stream of text, this first call gets an empty message, and adapts only the headers.
         let is_text = matches!(framing, Some(Framing::Text(_)));
         let first = if is_text { Bytes::new() } else { whole };
         let Adapted { headers, message } = self.adapt_message(&head, &first, &about).await?;

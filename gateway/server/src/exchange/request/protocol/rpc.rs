@@ -1,4 +1,4 @@
-//! gRPC, gRPC-Web and Connect: where a call has its status, and how the gateway writes one.
+//! Reads the status of a gRPC, gRPC-Web or Connect call, and writes the gateway's own errors in these protocols.
 
 use axum::body::Body;
 use bytes::Bytes;
@@ -199,7 +199,7 @@ impl RpcEnding {
             (Some(end), _) => &web_trailers(&content_of(end, head)?),
             (None, _) => trailers.or((!has_messages).then_some(&head.headers))?,
         };
-        // Libraries differ in which of two lines they take.
+        // Libraries differ in which of two header lines they use, so all lines must agree.
         let number = |name| {
             let first = metadata.get(name)?;
             let is_unanimous = metadata.get_all(name).iter().all(|line| line == first);
@@ -234,7 +234,8 @@ impl RpcEnding {
     }
 }
 
-/// Libraries and proxies also say UNAVAILABLE when a connection breaks during the work.
+/// What the response shows besides its status. `may_be_timeout` is always set, because libraries and proxies also
+/// report UNAVAILABLE when a connection breaks during the work.
 fn evidence(head: &Parts, has_pushback: bool) -> Evidence {
     let asks_for_retry = has_pushback || head.headers.contains_key(header::RETRY_AFTER);
     Evidence { asks_for_retry, may_be_timeout: true, ..Evidence::default() }

@@ -66,7 +66,8 @@ pub(crate) fn describe_content(headers: &mut HeaderMap) {
     weaken_tag(headers);
 }
 
-/// `None` if the body is not in the encoding that its headers name.
+/// Turns a decoder into a body that is decompressed as it is read. `None` if the first chunk shows that the body
+/// is not in the encoding that its headers name.
 fn unpacked(mut content: Box<dyn Read + Send>) -> Option<Body> {
     let first = next(&mut content).ok()?;
     if first.len() < PIECE_BYTES {
