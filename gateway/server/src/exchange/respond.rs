@@ -1,4 +1,5 @@
-//! Step 7: build the response: fresh, replayed, or a problem.
+//! Step 7 of the request path: builds the response for the client. It is a fresh response of the upstream, a
+//! replay of a stored one, or an error of the gateway (a *problem*).
 
 use std::mem::take;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -26,7 +27,8 @@ pub(crate) fn fresh(recorded: Recorded) -> Reply {
     let Recorded { context, mut outcome, content, kept_for, may_be_found } = recorded;
     let reply = match content {
         ReplyContent::Answer(mut head, body) => {
-            // A possible read may have been executed, so the client is not told that the key is free.
+            // A request that may be a read, according to its protocol, may have been executed. So the client is
+            // not told that the key is free.
             if let (Outcome::Released, Some(reason)) =
                 (outcome, context.protocol().needs().may_be_read)
             {
@@ -81,20 +83,21 @@ pub(super) fn joined(request: &Buffered, stored: StoredHead, body: Body) -> Repl
     Reply { reason: Some("joined"), ..repeated(request, Outcome::Replayed, response, about) }
 }
 
-/// `None` if the memory budget for answers is used up.
+/// Builds a reply from a stored response. `None` if the memory budget for responses is used up.
 fn stored(request: &Buffered, outcome: Outcome, mut answer: Answer) -> Option<Reply> {
     let overload = &request.context.gateway.overload;
     let body = overload.replay(take(&mut answer.body))?;
     let StoredHead { mut head, trailers, remembered, echoed } = answer.into();
-    let drop = &request.context.guard().replay_drop;
-    echo::adapt(&mut head.headers, echoed, &request.view.headers, drop);
+    let dropped_headers = &request.context.guard().replay_drop;
+    echo::adapt(&mut head.headers, echoed, &request.view.headers, dropped_headers);
     let response =
         protocol::replay(overload, &request.view.headers, Response::from_parts(head, body));
     let response = response.map(|body| with_trailers(body, trailers));
     Some(repeated(request, outcome, response, Replay { remembered, is_live: false }))
 }
 
-/// The reply with the answer of another request.
+/// Marks `response`, which the upstream made for another request, as a replay. If the route's protocol plugin
+/// adapts replays, the reply gets a `Draft`, which tells the step `present` to call that plugin.
 fn repeated(
     request: &Buffered,
     outcome: Outcome,

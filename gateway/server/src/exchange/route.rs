@@ -1,4 +1,4 @@
-//! Step 1: find the request's route in the current policy generation.
+//! Step 1 of the request path: validates the request's head, and finds its route in the current policy.
 
 pub(super) mod head;
 mod lenient;
@@ -40,8 +40,10 @@ pub(crate) enum Routing {
     Refused(Reply),
 }
 
-/// Finds the most specific route. Removes request headers that only a gateway may set. Keeps in
-/// `contract` what the route's contract needs for the answer.
+/// Finds the most specific route, and removes request headers that only a gateway may set.
+///
+/// `contract` is an output: it receives what the route's `contract` setting needs from the request to write the
+/// response later.
 pub(super) fn route(
     gateway: Arc<Gateway>,
     request: Request<Body>,
@@ -93,7 +95,8 @@ pub(super) fn route(
     Routing::Guarded(Routed { context, parts: Box::new(parts), params, body })
 }
 
-/// Counts a write that no route takes, for the guarded route that would have taken it with another method.
+/// Counts a write that matches no route, if a guarded route matches it in everything but the method. An example
+/// is `PUT /orders` when the policy guards only `POST /orders`.
 fn count_unlisted_method(
     gateway: &Gateway,
     policy: &PolicySet,
@@ -113,12 +116,12 @@ fn count_unlisted_method(
 
 /// The request's host, in lower case and without the port.
 pub(crate) fn host_name(parts: &http::request::Parts) -> Option<String> {
-    let named = match parts.uri.authority() {
+    let name = match parts.uri.authority() {
         Some(authority) => authority.host().to_owned(),
         None => {
             let host = parts.headers.get(header::HOST)?.to_str().ok()?;
             host.parse::<http::uri::Authority>().ok()?.host().to_owned()
         }
     };
-    Some(named.to_ascii_lowercase())
+    Some(name.to_ascii_lowercase())
 }

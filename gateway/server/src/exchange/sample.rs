@@ -1,4 +1,5 @@
-//! Takes a plugin author's sample request through a policy, with the code that serves requests.
+//! Computes the identity and the fingerprint that a policy would give to a *sample*: an example request that a
+//! plugin author keeps in a file. It uses the code that serves real requests, but no store.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,20 +19,20 @@ use super::request::target::{check_derived_key, find_route};
 use super::route::host_name;
 use crate::base::problem::Problem;
 
-/// The caller of all samples that name none.
+/// The caller (scope) that is used for a sample which has none.
 const UNNAMED_CALLER: &str = "oncegate-sample-caller";
 
 /// A request from a file.
 pub struct SampleRequest<'a> {
-    /// Its route and path parameters are not used.
+    /// The request. Its route and path parameters are ignored, and found again with the policy.
     pub request: &'a Request,
-    /// If not, it may be for any host of the policy.
+    /// Whether the file gives a host. If it does not, the sample may match any host of the policy.
     pub has_host: bool,
     /// Its caller, as the value of the route's scope.
     pub scope: Option<&'a str>,
 }
 
-/// What tells a retry from another request.
+/// The record that a sample would get. Two samples are retries of each other if both values are equal.
 pub struct SampleRecord {
     /// The identity of the record.
     pub identity: Identity,
@@ -43,7 +44,7 @@ pub struct SampleRecord {
 pub enum SampleError {
     /// A gateway would find no key, for this reason.
     NoKey(String),
-    /// The route asks this plugin next. Load it or leave it out, and try again.
+    /// The route would run this plugin next, but it is not loaded. Load it or add it to `left_out`, and try again.
     NotLoaded(String),
 }
 
@@ -68,8 +69,8 @@ impl PluginLookup for SamplePolicy<'_> {
 }
 
 impl SamplePolicy<'_> {
-    /// The record under the route's own rule. Authenticators and signatures are not checked, and a route in shadow
-    /// mode counts as enforcing.
+    /// The sample's record under the route's current key settings, ignoring overlaps. Authenticators and
+    /// signatures are not checked, and a route in shadow mode counts as enforcing.
     pub async fn record_of(&self, sample: &SampleRequest<'_>) -> Result<SampleRecord, SampleError> {
         let RoutedSample { route, parts, params } =
             self.route(sample).map_err(SampleError::NoKey)?;
@@ -115,7 +116,8 @@ impl SamplePolicy<'_> {
         Ok(SampleRecord { identity: derivation.identity, fingerprint })
     }
 
-    /// A sample without a host gets the first host of the policy under which it is guarded.
+    /// Finds the sample's route. A sample without a host gets the first host of the policy under which it is
+    /// guarded.
     fn route(&self, sample: &SampleRequest<'_>) -> Result<RoutedSample<'_>, String> {
         let routed = self.route_for_host(sample.request, &sample.request.authority);
         let is_guarded =

@@ -37,7 +37,8 @@ use crate::base::pass_reason::PassReason;
 use crate::base::problem::Problem;
 use crate::telemetry::metrics::TimedStep;
 
-/// Serves a request of a shadow route.
+/// Serves a request of a shadow route. Where the guard would refuse the request, it is still forwarded, and the
+/// refusal is only reported as its outcome (a `LateOutcome`).
 pub(super) async fn serve(mut routed: Routed) -> Reply {
     if let Some(problem) = head::refusal_for_guarded(&routed.parts) {
         let Routed { context, parts, body, .. } = routed;
@@ -48,13 +49,14 @@ pub(super) async fn serve(mut routed: Routed) -> Reply {
         &mut routed.parts.headers,
         routed.context.key_header(),
     );
-    let passes = match body::passes_unasked(&mut routed).await {
+    // If the request would pass unprotected whoever sends it, no authentication service needs to be called.
+    let pass_reason = match body::passes_unasked(&mut routed).await {
         Err(why @ Problem::BodyIncomplete(_)) => return routed.context.plain_problem(&why),
         found => found.unwrap_or_default(),
     };
     let Routed { context, parts, params, body } = routed;
     let telemetry = Arc::clone(&context.telemetry);
-    let caller = match authenticate::caller(&context, &parts, passes).await {
+    let caller = match authenticate::caller(&context, &parts, pass_reason).await {
         Ok(caller) => caller,
         Err(exit) => return pass_after_exit(exit, Unguarded { context, parts, body }).await,
     };
@@ -113,8 +115,10 @@ fn unprotected(why: PassReason) -> LateOutcome {
     }
 }
 
-/// Starts two tasks: the upstream call and the reservation. Both continue if the client
-/// disconnects.
+/// Starts two tasks: the upstream call and the reservation. Both continue if the client disconnects.
+///
+/// Three channels connect them. `answer` carries a copy of the upstream's response to `observe`, `verdict`
+/// carries what the guard would have decided, and `client` carries the reply for the client.
 async fn forward_and_observe(keyed: Box<Keyed>) -> Reply {
     let context = keyed.buffered.context.clone();
     let (answer_sender, answer) = oneshot::channel();
@@ -209,10 +213,10 @@ async fn observe(
             let lease_ends = permit.reservation().lease_ends.at();
             let permit = permit.dispatch(context.guard().lease, lease_ends);
             if let Some(plugin) = context.protocol().plugin() {
-                // The request is on its way whatever the plugin says. A failure is counted.
+                // The request is already being forwarded, so a failure of the plugin is only counted.
                 drop(plugin.remember().await);
             }
-            // An error here is a bug, which the dropped permit reports.
+            // `answer` fails only because of a bug. The permit is then dropped undecided, which reports it.
             if let Ok(outcome) = permit.renewing(pin!(answer)).await {
                 // The answer has gone to the client already.
                 record::record_for(Called { permit, keyed, outcome }, true).await;
@@ -226,7 +230,7 @@ async fn observe(
             return;
         }
     };
-    let first = match &verdict {
+    let stored_answer = match &verdict {
         ReserveVerdict::Replay { answer, .. } => Some(answer.clone()),
         ReserveVerdict::Proceed { .. }
         | ReserveVerdict::Mismatch
@@ -240,8 +244,10 @@ async fn observe(
         return;
     }
     let _ = sender.send(LateOutcome::from(&reply_for(&keyed.buffered, verdict)));
-    if let (Some(first), Ok(CallOutcome::Whole { head, body, .. })) = (first, answer.await) {
-        compare(&keyed, &first, head.status.as_u16(), &body);
+    if let (Some(stored_answer), Ok(CallOutcome::Whole { head, body, .. })) =
+        (stored_answer, answer.await)
+    {
+        compare(&keyed, &stored_answer, head.status.as_u16(), &body);
     }
 }
 

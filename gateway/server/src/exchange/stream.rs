@@ -1,12 +1,13 @@
-//! Answers that flow to the client piece by piece.
+//! Streamed responses, such as server-sent events, which reach the client piece by piece.
 //!
-//! The head goes out at once. A task of its own then copies the body into a [`Buffer`], from which the
-//! client and each retry that joins read at their own pace. At the end of the body the task runs the step
-//! `record`, and **only then** do the readers get that end.
+//! The head goes out at once. A separate task then copies the body into a [`Buffer`]. The client reads from it
+//! at its own pace, and so does each retry that *joins* the running stream. At the end of the body the task
+//! stores the record (the step `record`), and **only then** do the readers get that end.
 //!
-//! `pump` reads the upstream. `join` is the side of a retry. `remote` and `relay` carry a stream to
-//! another gateway, with the `message`s that they exchange. `large` uses the same parts for an answer that is no
-//! stream, but too large to be stored.
+//! - `pump` reads the upstream, and `live` has the buffers.
+//! - `offer` makes a stream available to retries, and `join` lets a retry read it.
+//! - `relay` sends a stream to another gateway, `remote` receives it there, and `message` is their protocol.
+//! - `large` uses the same parts for a response that is not a stream, but is too large to be stored.
 
 mod join;
 pub(super) mod large;
@@ -61,13 +62,14 @@ pub(super) fn begin(
     let outcome = receipts::outcome_by_head(&keyed, &permit, &head);
     let (sender, late_outcome) = oneshot::channel();
     let running = Running::new(&keyed, &permit, &head, outcome, writer, sender);
-    let own = Box::new(head.clone());
+    let task_head = Box::new(head.clone());
     let kept_for = (outcome == Outcome::Fresh).then_some(keyed.plan.primary.retention);
     context.gateway.spawn_tracked(Box::pin(async move {
         let Running { context, writer, .. } = &running;
-        let ending =
-            permit.renewing(pin!(pump(context, &own, body, is_close_delimited, writer))).await;
-        running.settle(permit, keyed, own, ending).await;
+        let ending = permit
+            .renewing(pin!(pump(context, &task_head, body, is_close_delimited, writer)))
+            .await;
+        running.settle(permit, keyed, task_head, ending).await;
     }));
     let body = join::body_of(&head.headers, join::StreamSource::Local(reader));
     let content = ReplyContent::Answer(Box::new(head), body);
@@ -75,15 +77,15 @@ pub(super) fn begin(
     Reply { late_outcome: Some(late_outcome), ..reply }
 }
 
-/// A stream whose record is not settled yet. If it is dropped, so is its permit, and the outcome is
-/// unknown.
+/// A stream whose outcome is not stored yet. If its task is dropped, so is its reservation's permit, and the
+/// outcome is unknown.
 struct Running {
     context: Context,
     /// Retries can join while this is set.
     offer: Option<Offer>,
     writer: Writer,
     late_outcome: Option<oneshot::Sender<LateOutcome>>,
-    /// What is counted if the stream breaks off.
+    /// The outcome that is reported if the stream breaks off.
     if_cut: Outcome,
 }
 
@@ -151,7 +153,7 @@ impl Running {
         }
         let mut replayed = trailers.as_deref().map(|lines| replayed_trailers(&self.context, lines));
         let mut trailers = trailers.map(|trailers| *trailers);
-        // The head was sent before the outcome was known.
+        // The head was sent before the outcome was known, so an outcome other than `Fresh` goes into the trailers.
         for trailers in
             trailers.iter_mut().chain(&mut replayed).filter(|_| outcome != Outcome::Fresh)
         {

@@ -1,11 +1,11 @@
 //! Caches the store's verdict "in progress" for operations that this gateway is executing.
 //!
-//! Clients can send many retries of one key, and all of them would reach one shard of the store. Without
-//! this cache such a retry takes 1.27 times the processor time, and a store command.
+//! Clients can send many retries of one key, and all of them would reach one shard of the store. Without this
+//! cache such a retry takes 1.27 times the CPU time, and a store command.
 //!
-//! The cache can only refuse an execution. An entry is removed before its operation's outcome is recorded,
-//! so a client that has seen the outcome never gets "in progress". Operations of other gateways have no
-//! entry, because this gateway does not learn when they end.
+//! The cache can only refuse an execution. An entry is removed before its operation's outcome is recorded, so a
+//! client that has seen the outcome never gets "in progress". Operations of other gateways have no entry,
+//! because this gateway does not learn when they end.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -14,12 +14,12 @@ use oncegate_core::{Fingerprint, Identity, ReserveVerdict};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
-/// After this the store is asked again: it may have lost the record.
+/// How long a cached verdict is used. Then the store is asked again, because it may have lost the record.
 const VERDICT_AGE_MAX: Duration = Duration::from_millis(100);
 /// Spreads the threads over several locks.
 const SHARDS: usize = 16;
 
-/// `overload.max_running` limits its size.
+/// One entry for each record whose upstream call is running. `overload.max_running` limits their number.
 #[derive(Default)]
 pub(crate) struct InFlightCache([Mutex<HashMap<Identity, InFlightEntry>>; SHARDS]);
 
@@ -28,6 +28,7 @@ struct InFlightEntry {
     busy: Option<Busy>,
 }
 
+/// A cached `ReserveVerdict::Busy`. Its durations count from `asked_at`, when the store was asked.
 #[derive(Clone, Copy)]
 struct Busy {
     asked_at: Instant,
@@ -42,7 +43,7 @@ pub(crate) struct InFlightGuard<'a> {
 }
 
 impl InFlightCache {
-    /// The upstream is about to be called for this request.
+    /// Adds the entry for a request, just before it is sent to the upstream.
     pub(crate) fn begin(&self, identity: Identity, fingerprint: Fingerprint) -> InFlightGuard<'_> {
         self.shard(&identity).insert(identity, InFlightEntry { fingerprint, busy: None });
         InFlightGuard { cache: self, identity }

@@ -1,4 +1,5 @@
-//! `in_flight = { wait = … }`: a duplicate waits for the running execution instead of getting 409.
+//! Implements the route setting `in_flight = { wait = … }`: a duplicate of a running request waits for that
+//! request's response, instead of getting 409.
 
 use std::time::Duration;
 
@@ -29,11 +30,11 @@ pub(super) async fn reserve_or_wait(
     }
 }
 
-/// Continues after the store has reported the key as `busy`.
+/// Waits after the store has reported the key as `busy`.
 ///
-/// It asks the store again when that execution ends, in this gateway or another one, and when its lease
-/// or the timeout is over. If the execution releases the key, one of the waiters becomes the new owner.
-/// If its answer is a stream, or too large to be stored, the waiter joins that.
+/// Asks the store again when the running execution ends, in this gateway or another one, and when its lease or
+/// the timeout is over. If the execution releases the key, one of the waiters becomes the new owner. If its
+/// response is a stream, or too large to be stored, the waiter joins it and reads along.
 async fn wait(
     keyed: &Keyed,
     on_unknown: OnUnknown,
@@ -42,6 +43,8 @@ async fn wait(
     busy: ReserveOutcome,
 ) -> Result<ReserveOutcome, ReserveError> {
     let waiters = &keyed.buffered.context.gateway.waiters;
+    // A request can have several records, for example while old and new key settings overlap. It takes a place
+    // (a ticket) in this gateway's queue of waiters for each of them.
     let enter =
         |planned: &PlannedRecord| Some((planned.identity, waiters.enter(planned.identity)?));
     let Some(tickets) = keyed.plan.in_order().map(enter).collect::<Option<Vec<_>>>() else {
@@ -49,12 +52,13 @@ async fn wait(
         return Ok(busy);
     };
     let mut watches: Vec<(Identity, Watch)> = Vec::new();
-    let mut first = Some(busy);
+    let mut first_outcome = Some(busy);
     let mut has_changed = false;
     loop {
+        // Listen before asking the store, so that no wake-up is missed in between.
         let woken: Vec<_> =
             tickets.iter().map(|(identity, ticket)| (*identity, ticket.woken())).collect();
-        let outcome = match first.take() {
+        let outcome = match first_outcome.take() {
             Some(busy) => busy,
             None => reserve_all(keyed, on_unknown).await?,
         };
@@ -82,7 +86,8 @@ async fn wait(
         if now >= deadline {
             return Ok(outcome);
         }
-        // Wait only for the record that is busy. Our own releases wake the waiters of the others.
+        // Wait only for the record that is busy. This request has just released its other records, which wakes
+        // the waiters of those.
         let Some((_, watch)) = watches.iter_mut().find(|(other, _)| *other == identity) else {
             // Subscribe only now, because most requests never wait. Then ask again, in case the
             // execution ended before the tickets were taken, or before the subscription.

@@ -90,9 +90,9 @@ pub(crate) fn refusal_for_guarded(parts: &http::request::Parts) -> Option<Proble
     parts.headers.contains_key("early-data").then_some(Problem::TooEarly)
 }
 
-/// Whether the client wants to leave HTTP. Some clients offer another HTTP version or TLS with
-/// every request (Java: `h2c`, Apache HttpClient: `TLS/1.2`). A server may ignore such an offer
-/// (RFC 9110, 7.8).
+/// Whether the client wants to switch to another protocol, such as WebSocket. Some clients offer another HTTP
+/// version or TLS with every request (Java: `h2c`, Apache HttpClient: `TLS/1.2`). Such an offer does not count,
+/// because a server may ignore it (RFC 9110, 7.8).
 fn wants_upgrade(parts: &http::request::Parts) -> bool {
     const ONLY_OFFERED: [&str; 4] = ["h2c", "h2", "http", "tls"];
     let is_offer = |protocol: &str| {

@@ -1,6 +1,7 @@
-//! Repairs the parts of a request's head that other proxies accept, and that have one safe meaning.
+//! Repairs small faults in a request's head that other proxies accept, and that have one safe meaning: raw
+//! UTF-8 in the target, an empty `Expect`, and header names with `_` in place of `-`.
 //!
-//! It runs before anything reads the head, so routes, plugins and the upstream all see the same request.
+//! This runs before anything reads the head, so routes, plugins and the upstream all see the same request.
 
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, Uri, header};
@@ -8,11 +9,12 @@ use http::{HeaderMap, HeaderName, Uri, header};
 use crate::base::percent::percent_encoded;
 use crate::base::problem::Problem;
 
-/// Headers that decide about the key or the framing. To drop one silently would hide a client's mistake.
+/// A request is refused if it spells one of these with `_`. They decide about the key or the framing, so
+/// dropping one silently would hide a client's mistake.
 const REFUSED_WITH_UNDERSCORE: [&str; 4] =
     ["content-length", "idempotency-fence", "idempotency-key", "transfer-encoding"];
 
-/// Headers that the gateway writes itself.
+/// These are dropped if they are spelled with `_`, because the gateway writes them itself.
 const DROPPED_WITH_UNDERSCORE: [&str; 3] =
     ["x-forwarded-for", "x-forwarded-host", "x-forwarded-proto"];
 
@@ -44,14 +46,14 @@ fn escape_target(parts: &mut Parts) -> Result<(), Problem> {
 fn drop_other_spellings(headers: &mut HeaderMap) -> Result<(), Problem> {
     let mut dropped: Vec<HeaderName> = Vec::new();
     for name in headers.keys().filter(|name| name.as_str().contains('_')) {
-        let meant = name.as_str().replace('_', "-");
-        if REFUSED_WITH_UNDERSCORE.contains(&meant.as_str()) {
-            let rule = format!("Some servers read `{name}` as `{meant}`; leave it out.");
+        let hyphenated = name.as_str().replace('_', "-");
+        if REFUSED_WITH_UNDERSCORE.contains(&hyphenated.as_str()) {
+            let rule = format!("Some servers read `{name}` as `{hyphenated}`; leave it out.");
             return Err(Problem::BadRequest(rule));
         }
-        let contradicts = headers.contains_key(&meant)
-            && !headers.get_all(&meant).iter().eq(headers.get_all(name));
-        if contradicts || DROPPED_WITH_UNDERSCORE.contains(&meant.as_str()) {
+        let contradicts = headers.contains_key(&hyphenated)
+            && !headers.get_all(&hyphenated).iter().eq(headers.get_all(name));
+        if contradicts || DROPPED_WITH_UNDERSCORE.contains(&hyphenated.as_str()) {
             dropped.push(name.clone());
         }
     }

@@ -1,4 +1,4 @@
-//! Streams an upstream answer to the client and keeps a copy.
+//! For shadow mode: streams the upstream's response to the client, and keeps a copy for the store.
 //!
 //! The client gets each frame at once. If it disconnects, the copy is still completed.
 
@@ -23,7 +23,7 @@ use crate::records::overload::Charge;
 /// The body that the client reads.
 pub(super) struct Tee {
     from: Body,
-    /// Taken when the result is sent.
+    /// `None` once the copy, or the reason why there is none, has been sent.
     copy: Option<AnswerCopy>,
     tasks: TaskTracker,
     drain_limit: DrainLimit,
@@ -36,6 +36,7 @@ pub(super) enum DrainLimit {
     For(Duration),
 }
 
+/// The copy so far. `charge` counts it against the memory budget, and `sender` gets the result.
 struct AnswerCopy {
     head: Box<Parts>,
     bytes: BytesMut,
@@ -154,9 +155,9 @@ impl Drop for Tee {
             DrainLimit::For(span) => Instant::now() + span,
         };
         let tasks = self.tasks.clone();
-        let own = self.tasks.clone();
+        let tracker = self.tasks.clone();
         tasks.spawn(async move {
-            let mut rest = Self { from, copy: Some(copy), tasks: own, drain_limit };
+            let mut rest = Self { from, copy: Some(copy), tasks: tracker, drain_limit };
             let reading = async { while rest.copy.is_some() && rest.frame().await.is_some() {} };
             drop(tokio::time::timeout_at(deadline, reading).await);
             // A copy that is still here has timed out.

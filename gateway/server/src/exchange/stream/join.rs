@@ -1,4 +1,5 @@
-//! A retry that waits for an execution joins its stream, in this gateway or in another one.
+//! Lets a waiting retry *join* a running stream: it reads the same response as the first request, while the
+//! upstream is still sending it. The stream may run in this gateway or in another one.
 
 use std::future::pending;
 use std::time::Duration;
@@ -31,7 +32,7 @@ pub(super) enum StreamSource {
 }
 
 /// The body that a client of a stream reads.
-pub(super) fn body_of(answer: &HeaderMap, source: StreamSource) -> Body {
+pub(super) fn body_of(response_headers: &HeaderMap, source: StreamSource) -> Body {
     let frames = stream::unfold(Some(source), |source| async move {
         let mut source = source?;
         let piece = match &mut source {
@@ -48,7 +49,7 @@ pub(super) fn body_of(answer: &HeaderMap, source: StreamSource) -> Body {
             }
         }
     });
-    with_status_on_break(answer, Body::new(StreamBody::new(frames)))
+    with_status_on_break(response_headers, Body::new(StreamBody::new(frames)))
 }
 
 /// One waiting request's attempts to join.
@@ -56,12 +57,13 @@ pub(crate) struct Joiner<'a> {
     keyed: &'a Keyed,
     /// Set if the stream cannot be adapted to this request.
     has_declined: bool,
-    /// Set while the other gateways are asked.
+    /// Set while this request asks the other gateways for the stream.
     remote: Option<Box<RemoteReader>>,
 }
 
 impl<'a> Joiner<'a> {
-    /// Call this before reserving: if this request executes, the other gateways must reach it.
+    /// Call this before reserving. It subscribes to the store's channels, so that retries at other gateways can
+    /// reach this request if it becomes the one that executes.
     pub(crate) fn new(keyed: &'a Keyed) -> Self {
         relay::subscribe(&keyed.buffered.context.gateway);
         Self { keyed, has_declined: false, remote: None }
@@ -80,7 +82,8 @@ impl<'a> Joiner<'a> {
         Some(self.reply(stored, StreamSource::Local(reader)))
     }
 
-    /// Prepares [`Joiner::join_there`], unless the operation runs here.
+    /// Prepares [`Joiner::join_there`], which asks the other gateways for the stream. Does nothing if the
+    /// operation runs in this gateway.
     pub(crate) async fn look_elsewhere(&mut self, busy: &Identity, deadline: Instant) {
         let request = &self.keyed.buffered;
         let Some(planned) = self.keyed.plan.owned(busy) else { return };
@@ -93,7 +96,7 @@ impl<'a> Joiner<'a> {
         }
     }
 
-    /// Starts anew: the execution has ended, and the next one may be elsewhere.
+    /// Stops asking the other gateways: the execution has ended, and the next one may run elsewhere.
     pub(crate) fn reset(&mut self) {
         self.remote = None;
     }
@@ -117,17 +120,19 @@ impl<'a> Joiner<'a> {
         Box::pin(timeout(LATE_HEAD_TIMEOUT, self.join_there())).await.ok()
     }
 
-    /// `None` if the stream can be adapted to this retry only as a whole. It then waits for the replay.
+    /// Returns the head if this retry can read the stream piece by piece. `None` if it does not accept the
+    /// encoding, or needs changes to a compressed or binary stream. The retry then waits for the replay.
     fn usable(&self, head: Answer) -> Option<StoredHead> {
         let request = &self.keyed.buffered;
         let stored = StoredHead::from(head);
-        let retry = &request.view.headers;
-        let answer = &stored.head.headers;
+        let request_headers = &request.view.headers;
+        let response_headers = &stored.head.headers;
         let adapts = request.context.protocol().plugin().is_some_and(|plugin| plugin.adapts());
-        let is_readable =
-            !is_compressed(answer) && matches!(Framing::of(answer), Some(Framing::Text(_)));
-        let needs_reading = adapts || last_event_id(retry, answer).is_some();
-        (accepts_encoding(retry, answer) && (is_readable || !needs_reading)).then_some(stored)
+        let is_readable = !is_compressed(response_headers)
+            && matches!(Framing::of(response_headers), Some(Framing::Text(_)));
+        let needs_reading = adapts || last_event_id(request_headers, response_headers).is_some();
+        (accepts_encoding(request_headers, response_headers) && (is_readable || !needs_reading))
+            .then_some(stored)
     }
 
     fn reply(&self, stored: StoredHead, source: StreamSource) -> Reply {

@@ -1,8 +1,10 @@
-//! Gives an answer above `max_answer` to the duplicates that wait for it. No replay can: it is not stored.
+//! Shares a response that is larger than `max_answer` with the duplicates that wait for it. Such a response is
+//! not stored, so they could not get it as a replay.
 //!
-//! They join before its first byte is read, as they join a stream. Unlike a stream, the answer is settled by its
-//! head: the tombstone is stored first, and then the body flows at the pace of the slowest reader. So an answer
-//! of any size needs the memory of a few pieces.
+//! The duplicates join before the first byte of the body is read, as they would join a stream. Unlike with a
+//! stream, the head alone decides the outcome. So the tombstone (a record without the response) is stored
+//! first, and then the body flows at the pace of the slowest reader. A response of any size therefore needs
+//! only the memory of a few pieces.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -41,16 +43,18 @@ pub(crate) fn is_wanted(called: &Called) -> bool {
         && may_join(context, head, outcome_by_head(&called.keyed, &called.permit, head))
 }
 
-/// The step `record` for such a call.
+/// Replaces the step `record` for a call for which `is_wanted` is true.
 pub(crate) async fn record(called: Called) -> Recorded {
     let Called { permit, keyed, outcome: CallOutcome::TooLarge { head, body } } = called else {
         return record::record(called).await;
     };
     let context = keyed.buffered.context.clone();
+    // With a limit of 0, the buffer keeps only the bytes that its readers still need.
     let (writer, reader) = Buffer::open(0, context.gateway.overload.charge());
     let reader = (!context.telemetry.has_ended()).then_some(reader);
     let mut offered = to_stored(&context, &keyed.buffered.parts.headers, &head, &[], None);
-    // A client of HTTP/1.0 sees a break only by the length. A protocol may change the body.
+    // Keep `Content-Length`: without it, an HTTP/1.0 client cannot notice a truncated body. The exception is a
+    // protocol that may change the body.
     if let (Some(length), false) =
         (head.headers.get(CONTENT_LENGTH), context.protocol().inspects_answers())
     {
@@ -65,9 +69,10 @@ pub(crate) async fn record(called: Called) -> Recorded {
         }
     };
     let _ = permit.renewing(pin!(timeout(JOIN_TIMEOUT, joining))).await;
-    let own = reader
+    let client_body = reader
         .map_or_else(Body::empty, |reader| body_of(&head.headers, StreamSource::Local(reader)));
-    let called = Called { permit, keyed, outcome: CallOutcome::TooLarge { head, body: own } };
+    let called =
+        Called { permit, keyed, outcome: CallOutcome::TooLarge { head, body: client_body } };
     let recorded = record::record_for(called, writer.has_readers()).await;
     drop(offer);
     recorded.context.gateway.spawn_tracked(async move { copy(&context, body, &writer).await });
@@ -101,14 +106,15 @@ async fn copy(context: &Context, mut body: Body, writer: &Writer) -> Option<()> 
     Some(())
 }
 
+/// Completes when the last reader has left.
 async fn until_unread(writer: &Writer) {
     while writer.has_readers() {
         writer.changed().await;
     }
 }
 
-/// Waits for the slowest reader, unless it `has_stalled`. Returns whether it is still stalled. The buffer cuts
-/// it off when the others have moved on.
+/// Waits until the slowest reader has caught up, and returns `true` if it has stalled instead. A reader that
+/// `has_stalled` before is not waited for again. The buffer cuts it off when the others have moved on.
 async fn wait_for_room(writer: &Writer, has_stalled: bool) -> bool {
     while !writer.has_room() {
         writer.changed().await;

@@ -1,4 +1,5 @@
-//! The streams that run in this gateway, and the readers that other gateways have in them.
+//! This gateway's tables of running streamed responses: the streams that retries can join, and the readers that
+//! get a stream from or at another gateway.
 //!
 //! `exchange::stream` is the only user: it fills the buffers, and carries them between gateways.
 
@@ -13,13 +14,13 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 
 pub(crate) use self::buffer::{Buffer, Piece, Reader, Writer};
 
-/// Streams without a reader. Each holds a connection to an upstream, and no client waits for it.
+/// The limit of streams without a reader. Each holds a connection to an upstream, and no client waits for it.
 const UNATTENDED_MAX: usize = 10_000;
 
-/// The bytes of streams that are being stored at a time. Storing copies a stream several times, and
-/// thousands may end together. The others wait.
+/// The most bytes of streams that are being stored at a time; further streams wait. Storing copies a stream
+/// several times, and thousands may end together.
 const STORING_MAX: usize = 8 << 20;
-/// What storing a stream counts at least, which also limits the number of store commands.
+/// A smaller stream counts as this many bytes, which also limits the number of concurrent store commands.
 const STORING_MIN: usize = 32 << 10;
 
 /// A running stream that retries may join.
@@ -50,7 +51,8 @@ pub(crate) struct LiveStreams {
     pub(crate) remote_readers: Table<ReaderId, watch::Sender<ReaderPosition>>,
     /// Readers of this gateway in streams of other gateways.
     pub(crate) inboxes: Table<ReaderId, mpsc::Sender<Vec<u8>>>,
-    /// Set by the first request that may wait. Becomes whether the store carries messages.
+    /// Set by the first request that may wait. The value is `None` until the subscription has been tried, and
+    /// then says whether the store carries messages between gateways.
     pub(crate) is_subscribed: OnceLock<watch::Receiver<Option<bool>>>,
     unattended: Arc<Semaphore>,
     storing: Arc<Semaphore>,

@@ -1,9 +1,9 @@
-//! The messages that carry a stream between gateways, through the store's channels.
+//! The messages that carry a streamed response between gateways, through the store's publish/subscribe channels.
 //!
-//! A reader sends [`Request`]s on the channel [`JOINS`], which all gateways hear. The gateway that has the
-//! stream sends [`StreamUpdate`]s on the channel of the reader's gateway. Any message may be lost or come twice,
-//! so each names an offset in the stream. A message that cannot be read is ignored: its sender may be a
-//! later release.
+//! A *reader* is a retry that wants a stream which runs at another gateway. It sends [`Request`]s on the
+//! channel [`JOINS`], to which all gateways subscribe. The gateway that has the stream sends [`StreamUpdate`]s
+//! on the channel of the reader's gateway. Any message may be lost or come twice, so each has an offset in the
+//! stream. A message that cannot be read is ignored: its sender may be a later release.
 
 use serde::{Deserialize, Serialize};
 
@@ -20,7 +20,7 @@ pub(super) type HeaderLines = Vec<(String, Vec<u8>)>;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) enum Request {
     Join(Join),
-    /// The reader has all before `offset`, and is still there.
+    /// Acknowledges all bytes before `offset`, and shows that the reader is still there.
     Continue {
         reader: ReaderId,
         offset: u64,
@@ -31,7 +31,7 @@ pub(super) enum Request {
     },
 }
 
-/// A retry waits for this operation.
+/// Asks for the stream of the record `identity`, to be sent on `channel`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Join {
     pub(super) reader: ReaderId,
@@ -39,7 +39,7 @@ pub(super) struct Join {
     pub(super) identity: [u8; 32],
     pub(super) fingerprint: (u8, [u8; 32]),
     pub(super) last_event: Option<Vec<u8>>,
-    /// How long it waits for the stream to begin.
+    /// How long the reader waits for the stream to begin.
     pub(super) wait_ms: u64,
 }
 

@@ -1,4 +1,5 @@
-//! Offers a running answer to the retries that wait for it, here and at other gateways.
+//! Registers a response that is still arriving, so that the retries which wait for it can join and read along,
+//! here and at other gateways.
 
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use crate::exchange::answer::settle;
 use crate::exchange::execution::permit::Dispatched;
 use crate::exchange::request::context::Context;
 
-/// Whether retries may get an answer with this head, which shows `outcome`, before it is stored.
+/// Whether retries may get this response before it is stored. `outcome` is the outcome that its head implies.
 pub(super) fn may_join(context: &Context, head: &Parts, outcome: Outcome) -> bool {
     let guard = context.guard();
     context.protocol().in_flight(guard) != InFlight::Conflict
@@ -52,7 +53,7 @@ impl Offer {
 }
 
 impl Drop for Offer {
-    /// A later execution of the same key may have taken the place already.
+    /// Removes only this offer's own entries: a later execution of the same key may have replaced them already.
     fn drop(&mut self) {
         let mut joinable = self.context.gateway.streams.joinable.lock();
         for identity in &self.identities {

@@ -21,11 +21,12 @@ use crate::base::framing::{Framing, is_compressed};
 use crate::exchange::request::context::Context;
 use crate::exchange::request::protocol::Finding;
 
-/// Clients leave when they have the last event, which may be just before the end of the body. Such a
-/// stream is complete, and must not be cancelled.
+/// With `on_disconnect = "cancel"`, how long a stream still continues without a reader. Clients leave when they
+/// have the last event, which may be just before the end of the body. Such a stream is complete, and must not
+/// be cancelled.
 pub(crate) const CANCEL_DELAY: Duration = Duration::from_millis(250);
 
-/// How long the end of the body may take after the message that ends the call.
+/// How long the end of the body may take after the final message of the call, by the route's protocol.
 const END_TIMEOUT: Duration = Duration::from_millis(250);
 
 pub(super) enum Ending {
@@ -81,7 +82,7 @@ impl Cut {
     }
 }
 
-/// The time since the last reader has left.
+/// The state of a stream whose last reader has left: when it will be cut, and the bytes received since.
 struct Unattended {
     deadline: Instant,
     bytes: usize,
@@ -131,7 +132,8 @@ impl Limits<'_> {
         Ok(())
     }
 
-    /// The earliest deadline, and the cut at that time. A wait for the readers is no silence of the upstream.
+    /// The earliest deadline, and the reason to cut the stream then, if there is one. Without `has_room`, the
+    /// pump is waiting for the readers, and that time does not count as silence of the upstream.
     fn next(&mut self, has_room: bool) -> (Instant, Option<Cut>) {
         self.idle_since = has_room.then(|| self.idle_since.unwrap_or_else(Instant::now));
         let since = self.idle_since.unwrap_or_else(Instant::now);
@@ -156,6 +158,7 @@ pub(super) async fn pump(
     let mut limits = Limits { context, unattended: None, end_deadline: None, idle_since: None };
     let mut timer = pin!(sleep_until(Instant::now() + context.guard().stream.idle_timeout));
     let mut trailers = None;
+    // Charges the memory budget for the bytes that the inspector holds back.
     let mut _held_back = None;
     let result = loop {
         if let Err(cut) = limits.note_readers(writer.has_readers()) {
@@ -196,6 +199,7 @@ pub(super) async fn pump(
         }
     };
     drop(body);
+    // After the final message of the call, the stream is complete even if the body has broken off.
     let may_be_cut = match result {
         _ if inspector.has_last() => false,
         Err(cut) => return Ending::Cut(cut),
@@ -216,15 +220,15 @@ pub(super) async fn pump(
     }
 }
 
-/// Whether only the closing of the connection ends the body. A crash then looks like the end.
-/// `version` is the upstream's: every head says HTTP/1.1 by now.
+/// Whether only the closing of the connection ends the body. A crash of the upstream then looks like the end.
+/// `version` is the upstream's HTTP version. It cannot be taken from `head`, which always says HTTP/1.1 by now.
 pub(super) fn is_close_delimited(head: &Parts, version: HttpVersion) -> bool {
     let framing = [header::CONTENT_LENGTH, header::TRANSFER_ENCODING];
     version == HttpVersion::Http1 && !framing.iter().any(|name| head.headers.contains_key(name))
 }
 
-/// Whether the content of a body shows that it was cut. A missing line break does not: many servers leave
-/// it out after their last message, and each of their calls would be unknown.
+/// Whether the content of a body shows that it was truncated. A missing final line break does not count: many
+/// servers leave it out after their last message, and each of their calls would have an unknown outcome.
 fn shows_cut(head: &Parts, body: &Bytes) -> bool {
     match Framing::of(&head.headers) {
         _ if is_compressed(&head.headers) => false,

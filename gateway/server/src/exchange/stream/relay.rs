@@ -1,4 +1,5 @@
-//! Sends this gateway's streams to readers at other gateways.
+//! Sends this gateway's streamed responses to *readers* at other gateways: retries that arrived there while the
+//! stream runs here. `remote` is the receiving side, and `message` describes the protocol.
 //!
 //! A gateway subscribes once, to [`JOINS`] and to its own channel. It publishes only for a reader that has
 //! asked, so a stream that nobody joins costs no store command.
@@ -22,22 +23,26 @@ use crate::exchange::gateway::Gateway;
 use crate::exchange::request::protocol::last_event_id;
 use crate::records::waiters::Ticket;
 
-/// Readers at other gateways, including those whose stream has not begun.
+/// The limit of readers at other gateways, including those whose stream has not begun.
 const REMOTE_READERS_MAX: usize = 10_000;
 /// A reader that sends nothing for this long has left. Its client may just be slow, so this is as long as
 /// the default `listener.write_timeout`.
 const READER_TIMEOUT: Duration = Duration::from_secs(60);
-/// A retry that got no head, or has stopped waiting, never sends a report.
+/// The timeout for a reader's first report of progress. It is short, because a retry that got no head, or has
+/// stopped waiting, never sends one.
 const FIRST_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
-/// A retry can see a reservation before the gateway that holds it has begun its call.
+/// How long to wait for the upstream call to start. A retry can see a reservation before the gateway that holds
+/// it has begun its call.
 const START_DELAY: Duration = Duration::from_millis(250);
 
 /// Subscribes in the background, once. The result says whether the store carries messages.
 pub(super) fn subscribe(gateway: &Arc<Gateway>) -> &watch::Receiver<Option<bool>> {
     gateway.streams.is_subscribed.get_or_init(|| {
         let (sender, receiver) = watch::channel(None);
-        let own = Arc::clone(gateway);
-        tokio::spawn(async move { own.drain_over.run_until_cancelled(listen(&own, sender)).await });
+        let shared = Arc::clone(gateway);
+        tokio::spawn(async move {
+            shared.drain_over.run_until_cancelled(listen(&shared, sender)).await
+        });
         receiver
     })
 }
@@ -52,14 +57,14 @@ async fn listen(gateway: &Arc<Gateway>, is_subscribed: watch::Sender<Option<bool
         None
     });
     is_subscribed.send_replace(Some(channels.is_some()));
-    let Some((mut joins, mut own)) = channels else { return };
+    let Some((mut joins, mut own_channel)) = channels else { return };
     let requests = async {
         while let Some(message) = joins.recv().await {
             Request::decode(&message).into_iter().for_each(|request| handle(gateway, request));
         }
     };
     let updates = async {
-        while let Some(message) = own.recv().await {
+        while let Some(message) = own_channel.recv().await {
             let inboxes = gateway.streams.inboxes.lock();
             if let Some(inbox) =
                 StreamUpdate::reader_of(&message).and_then(|reader| inboxes.get(&reader))
@@ -102,8 +107,9 @@ fn handle(gateway: &Arc<Gateway>, request: Request) {
     }
 }
 
-/// The operation's stream, once it has begun. `None` if the operation does not run here, or ends without
-/// a stream. A large answer does not begin to flow while the ticket is held.
+/// The operation's stream, once it has begun. `None` if the operation does not run here, or ends without a
+/// stream. The ticket is a place among the key's waiters. While it is held, a large response (see `large`)
+/// waits for this reader to join.
 async fn stream_of(gateway: &Gateway, identity: Identity) -> Option<(Arc<Joinable>, Ticket)> {
     let stream = || gateway.streams.joinable.lock().get(&identity).cloned();
     if stream().is_none() && !gateway.in_flight.contains(&identity) {
@@ -111,7 +117,7 @@ async fn stream_of(gateway: &Gateway, identity: Identity) -> Option<(Arc<Joinabl
     }
     let ticket = gateway.waiters.enter(identity)?;
     let woken = ticket.woken();
-    // In this order: the call leaves `in_flight` just before its stream is offered.
+    // Check `in_flight` first and the stream second: the call leaves `in_flight` just before its stream is offered.
     let is_calling = gateway.in_flight.contains(&identity);
     let found = stream();
     match (&found, is_calling) {
@@ -134,12 +140,12 @@ async fn serve(
     if (stream.fingerprint.version, stream.fingerprint.digest) != join.fingerprint {
         return None;
     }
-    let mut retry = HeaderMap::new();
+    let mut request_headers = HeaderMap::new();
     if let Some(id) = join.last_event.as_deref().and_then(|id| HeaderValue::from_bytes(id).ok()) {
-        retry.insert("last-event-id", id);
+        request_headers.insert("last-event-id", id);
     }
-    let answer = StoredHead::from(stream.head.clone()).head.headers;
-    let mut reader = stream.buffer.join(last_event_id(&retry, &answer))?;
+    let response_headers = StoredHead::from(stream.head.clone()).head.headers;
+    let mut reader = stream.buffer.join(last_event_id(&request_headers, &response_headers))?;
     let send = async |offset, content, data: &[u8]| {
         let update = StreamUpdate { fence: stream.fence.0, offset, content };
         // The reader asks again for what is lost.

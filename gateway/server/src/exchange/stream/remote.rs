@@ -1,8 +1,8 @@
-//! Reads a stream that runs at another gateway.
+//! Lets a retry read a streamed response that runs at another gateway. `relay` is the sending side.
 //!
-//! The reader tells that gateway how far it has come, at once, each second, and after each half window. It asks
-//! again for what is lost. If that gateway is silent, the rest comes from the record, provided that this
-//! same execution has completed it.
+//! The reader reports its offset to that gateway: at once, every second, and after each half `WINDOW` of bytes.
+//! It asks again for messages that were lost. If that gateway goes silent, the rest is taken from the stored
+//! record, provided that this same execution has completed it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +24,7 @@ use crate::exchange::keys::lookup::PlannedRecord;
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// After this many reports without a reply, the stream is interrupted.
 const UNANSWERED_MAX: u32 = 5;
-/// Messages that wait for a slow client. [`WINDOW`] limits their size.
+/// The limit of messages that wait for a slow client. [`WINDOW`] limits their size.
 const INBOX_MAX: usize = 1024;
 
 pub(super) struct RemoteReader {
@@ -32,9 +32,9 @@ pub(super) struct RemoteReader {
     id: ReaderId,
     join: Join,
     inbox: mpsc::Receiver<Vec<u8>>,
-    /// The execution, once its head has come.
+    /// The fence, which identifies the execution. `None` until the head has come.
     fence: Option<u64>,
-    /// The reader has the bytes from `start` to `offset`, and `digest` is theirs.
+    /// The reader has received the bytes from `start` to `offset`. `digest` is the hash of these bytes.
     start: u64,
     offset: u64,
     digest: blake3::Hasher,
@@ -176,7 +176,8 @@ impl RemoteReader {
         self.unanswered += 1;
     }
 
-    /// `None` while the record does not show how this execution has ended.
+    /// The rest of the stream, from the stored record. `None` while the record does not show how this execution
+    /// has ended.
     async fn rest_from_record(&mut self) -> Option<Piece> {
         let record = self.gateway.store.peek(&Identity(self.join.identity)).await.ok()??;
         if Some(record.claim.fence.0) != self.fence {

@@ -1,8 +1,8 @@
-//! The bytes of one running stream, with one writer and several readers.
+//! The bytes of one running streamed response, with one writer and several readers.
 //!
 //! While the stream fits `max_answer` and the memory budget, the buffer is *whole*: it keeps every byte,
-//! readers can join, and the writer never waits. After that it is a window. The writer then follows the
-//! fastest reader, and a reader that falls out of the window is cut off.
+//! readers can join, and the writer never waits. After that it is a sliding window. The writer then keeps pace
+//! with the fastest reader, and a reader that falls out of the window is cut off.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -18,7 +18,7 @@ use crate::base::framing::Break;
 use crate::base::framing::text::offset_after;
 use crate::records::overload::Charge;
 
-/// The readers of one stream.
+/// The limit of readers of one stream.
 const READERS_MAX: usize = 100;
 /// The most that a reader takes at once.
 const PIECE_MAX: usize = 64 << 10;
@@ -50,7 +50,7 @@ struct BufferState {
     charge: Charge,
     /// Indexed by [`Reader::slot`].
     readers: Vec<Option<ReadPosition>>,
-    /// The last piece for the first reader, and for those that have joined.
+    /// Set when the stream ends. The final piece for the original client, and the one for readers that have joined.
     last: Option<[Piece; 2]>,
 }
 
