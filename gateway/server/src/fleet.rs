@@ -1,5 +1,8 @@
-//! What gateways keep in the store beside the records, for each other and for operators. No request waits
-//! for this work, and it knows of no request.
+//! Background work of the *fleet*, which is all gateways that share one store. It maintains what they keep
+//! there beside the records, for each other and for operators: the member list, the policy history, the index
+//! of unknown outcomes, and the ledger of counts.
+//!
+//! No request waits for this work, and it knows of no request.
 
 pub(crate) mod handle;
 pub(crate) mod history;
@@ -58,21 +61,24 @@ impl Fleet {
         Self { handle, membership, unknown, history, receipts, endpoints, ledger }
     }
 
-    /// Reads what the store knows about this start. The error says which keys the policies would lose.
+    /// At startup, compares the policies with those that have used the store before. The error says which
+    /// existing keys the new policies would no longer find.
     pub(crate) async fn review(
         &self,
         earlier: EarlierKeys,
         policy: Option<&Path>,
     ) -> Result<(), Problems> {
         self.history.review_start(earlier, policy).await?;
-        // After the review, which skips a store that is not ready, as one with a mark is.
+        // The order matters. Once the mark of a store move has been read, the store may count as not ready, and
+        // the review would be skipped.
         moving::watch::begin(&self.handle).await;
         Ok(())
     }
 
     /// Tells the other gateways about this one, and keeps doing so until `stop` fires.
     pub(crate) async fn start(&self, sealing: SealingGate, stop: &CancellationToken) {
-        // Before the policy history is written, which removes the trace of an earlier release.
+        // This comes first, because writing the policy history removes the sign that a gateway of an earlier
+        // release wrote it last.
         self.membership.start(sealing, stop).await;
         self.history.start(stop).await;
         moving::watch::start(&self.handle.store, Arc::clone(&self.ledger), stop);

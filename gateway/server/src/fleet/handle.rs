@@ -1,4 +1,5 @@
-//! The parts of a gateway that the fleet's work shares with the requests.
+//! `Handle` gives the background work in `fleet/` access to the store, the policies and other shared parts of
+//! the gateway. That work cannot use `Gateway`, which belongs to the request path.
 
 use std::sync::Arc;
 
@@ -24,6 +25,6 @@ pub(crate) struct Handle {
     pub(crate) audit: Arc<Audit>,
     pub(crate) waiters: Arc<Waiters>,
     pub(crate) blocking_pool: BlockingPool,
-    /// The drain waits for these.
+    /// A graceful shutdown waits for these tasks.
     pub(crate) tasks: TaskTracker,
 }

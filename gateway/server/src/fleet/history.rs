@@ -1,14 +1,14 @@
-//! The history that gateways keep in the store:
+//! Detects two ways in which a retry could miss its record and run again: a restart with other key settings,
+//! and a store that has lost data. For that, gateways keep a history in the store:
 //!
-//! - The **rule sets** of recent policies. A start is reviewed against them
-//!   ([`History::review_start`]).
+//! - The **rule sets** of recent policies, which are the key settings of all their routes. At startup, the new
+//!   policies are compared with them ([`History::review_start`]).
 //! - The **policy history**: when each rule set was used, and since when the store is in use.
-//! - A **heartbeat** of each gateway, every second. If it disappears, the store was emptied or
-//!   restored. The gateway reports that and keeps serving: refusing requests would not bring the
-//!   records back.
+//! - A **heartbeat** of each gateway, every second. If it disappears, the store was emptied or restored. The
+//!   gateway reports that and keeps serving: refusing requests would not bring the records back.
 //!
-//! Nothing here refuses a request. If the store is unavailable at the start, the gateway serves,
-//! and the review is made later.
+//! Nothing here refuses a request. If the store is unavailable at startup, the gateway serves, and the review
+//! is made later.
 
 mod heartbeat;
 pub(crate) mod tenants;
@@ -52,7 +52,7 @@ const LONG_OUTAGE_WARNING: &str = "the store, or a part of it, was unavailable f
                                    it is retried";
 const EMPTY_STORE_WARNING: &str = "started because the store has no records. If another gateway still serves \
                                    the earlier policy, stop it, or add an overlap";
-/// A start reports that the store was unused for longer than this.
+/// At startup, the gateway reports a store that was unused for longer than this.
 const SILENCE: Duration = Duration::from_secs(10 * 60);
 /// The time limit of [`History::has_records`].
 const SCAN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -77,7 +77,8 @@ pub(crate) struct History {
     notices: parking_lot::Mutex<Vec<String>>,
     /// How many evicted keys have been reported.
     evictions_reported: AtomicU64,
-    /// What the start has found that may be a loss. It is no warning, because a first start finds the same.
+    /// A state of the store at startup that may mean lost data. It is not a warning, because the very first
+    /// startup finds the same.
     at_start: OnceLock<String>,
     /// Whether the start was reviewed against the history. Nothing is written before that, or the
     /// review would find its own policies.
@@ -203,7 +204,7 @@ impl History {
         Ok(found)
     }
 
-    /// Also reports what the history says about the store.
+    /// Reads the rule sets of earlier policies. Also reports signs that the store is new, restored or out of date.
     async fn read_at_start(&self, generation: &Generation) -> Result<KeyHistory, Error> {
         let Some(StoredHistory { history, rules }) = load(&self.handle.store).await? else {
             self.report_new_store().await;
@@ -236,8 +237,9 @@ impl History {
         Ok(KeyHistory::of_store(rules))
     }
 
-    /// Call this before `next` replaces `serving`. If it changes a setting `tenant`, it must know the present
-    /// one, which may have served too briefly to be in the history.
+    /// Call this before `next` replaces `serving`. If `next` changes an authenticator's `tenant` setting, it
+    /// must know the old setting to find earlier records. That setting may have served too briefly to be in the
+    /// history, so it is added here.
     pub(crate) async fn note_replacement(&self, serving: &Generation, next: &Generation) {
         let tenants = |generation: &Generation| {
             let auths = generation.policy.auths.values();
@@ -255,7 +257,8 @@ impl History {
         }
     }
 
-    /// If the store cannot be read, the result has only the serving policy. A reload compares no more then.
+    /// The earlier rule sets with which a reload is compared. If the store cannot be read, the result has only
+    /// the serving policy, and a reload is compared only with that.
     pub(crate) async fn key_history(&self) -> KeyHistory {
         let store = &self.handle.store;
         let past = if store.health().ready { load(store).await.ok() } else { None };
@@ -310,6 +313,7 @@ impl History {
         });
     }
 
+    /// Sends one heartbeat. Also makes a postponed review, and writes the policy history if that is due.
     async fn round(self: &Arc<Self>) {
         let lost = self.heartbeats.lock().await.send(&self.handle).await;
         if let Some((losses, whole)) = &lost {
@@ -367,12 +371,14 @@ impl History {
         }
     }
 
+    /// Reports lost heartbeats. `whole` is whether all parts of the store are affected.
     async fn report_loss(&self, losses: &[Loss], whole: bool) {
         let (made, latest) = {
             let writer = self.writer.lock().await;
             (writer.made, writer.latest)
         };
         let history = read(&self.handle.store).await;
+        // The history has gone back if it is missing, was created anew, or lacks a write that this gateway saw.
         let went_back = history.as_ref().is_ok_and(|history| {
             history.as_ref().is_none_or(|history| history.made > made || history.latest() < latest)
         });

@@ -1,7 +1,7 @@
-//! Background work that one gateway of a fleet does for all.
+//! A lock in the store that lets one gateway do a background task for all gateways that share the store.
 //!
-//! The lock only saves work: after a pause two gateways may hold it for a moment, so the work must be safe
-//! to do twice.
+//! The lock only saves work. If its holder is paused, two gateways may both believe for a moment that they hold
+//! it, so the task must be safe to do twice.
 
 use std::time::Duration;
 
@@ -29,7 +29,8 @@ impl<'a> LeaderLock<'a> {
         Some(done)
     }
 
-    /// The lock may have expired without another taker. A failure of the store is no loss.
+    /// Fails only if another gateway has taken the lock. A lock that has merely expired is taken again, and an
+    /// error of the store does not count as losing it.
     async fn renew(&self) -> Result<(), ()> {
         let is_lost = matches!(self.0.renew().await, Ok(false))
             && matches!(self.0.take_from(None).await, Ok(false));

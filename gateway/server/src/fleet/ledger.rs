@@ -1,5 +1,7 @@
-//! The ledger: executions and savings by operation and hour. Requests only update metrics. Their
-//! increase is periodically added to the store, which sums all gateways and outlives them.
+//! The *ledger* counts, for each operation and hour, the executions and what replays have saved.
+//!
+//! Requests only update metrics. The increase of these metrics is periodically added to the ledger in the
+//! store, which sums all gateways and outlives them.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -36,24 +38,24 @@ impl Ledger {
     /// Writes the increase of the metrics since the last flush.
     pub(super) async fn flush(&self) {
         let Handle { store, metrics, .. } = &*self.handle;
-        // A copy replaces the ledger of its target. The counts wait until the store is open.
+        // `oncegate store copy` overwrites the ledger of its target. So keep the counts until the store is open.
         if store.mark.known().is_some_and(|mark| !mark.is_current()) {
             return;
         }
         let mut flushed = self.flushed.lock().await;
-        let now = metrics.ledger_totals();
+        let totals = metrics.ledger_totals();
         let rise = |(name, number): (&String, &u64)| {
             let rise = number.saturating_sub(flushed.get(name).copied().unwrap_or(0));
             (rise > 0).then(|| (name.clone(), rise))
         };
-        let added: LedgerPage = now.iter().filter_map(rise).collect();
+        let added: LedgerPage = totals.iter().filter_map(rise).collect();
         if added.is_empty() {
             return;
         }
         match store.note(hour_of(clock::wall()), added).await {
-            Ok(()) => *flushed = now,
+            Ok(()) => *flushed = totals,
             // Do not retry a write that may have been applied: it would count twice.
-            Err(error) if error.certainty() == Certainty::MaybeApplied => *flushed = now,
+            Err(error) if error.certainty() == Certainty::MaybeApplied => *flushed = totals,
             Err(error) => tracing::debug!(%error, "the ledger was not written; it is tried again"),
         }
     }

@@ -1,7 +1,9 @@
-//! Keeps this gateway's entry in the store's member list, and compares it with the others.
+//! Keeps this gateway's entry in the *member list*, the store's list of the gateways that use it. Also compares
+//! this gateway's policies, version and sealing keys with those of the others. Policies are compared by their
+//! *profile*, a stored summary of their settings.
 //!
 //! A round reads the member list, changes it, and writes it back by compare-and-set. Rounds run before the
-//! first request, every few seconds, after a reload, and at the shutdown. No request waits for one.
+//! first request, every few seconds, after a reload, and at shutdown. No request waits for one.
 
 pub(crate) mod compare;
 mod differences;
@@ -32,7 +34,7 @@ use crate::records::metadata::Update;
 const MEMBER_LIST_KEPT: Duration = Duration::from_secs(400 * 24 * 60 * 60);
 /// The seconds between rounds in a small fleet.
 const EVERY_MIN: u64 = 2;
-/// The same for an embedded store, where nobody waits for a round and each one syncs the disk.
+/// The seconds between rounds with an embedded store, where nobody waits for a round and each one syncs the disk.
 const EVERY_ALONE: u64 = 10;
 /// A large fleet slows down to about this many rounds in a second, all gateways together.
 const ROUNDS_PER_SECOND: u64 = 10;
@@ -48,9 +50,10 @@ const PROFILE_BYTES_MAX: usize = 8 << 20;
 pub(crate) struct Membership {
     handle: Arc<Handle>,
     pub(crate) snapshot: ArcSwap<FleetSnapshot>,
-    /// Asks for a write of this gateway's entry before its time.
+    /// Notify this to start the next round at once.
     pub(crate) changed: Notify,
-    /// The latest write of an earlier release, until the member list has it.
+    /// The number of the latest write that was seen from a gateway of an earlier release, which has no entry.
+    /// It is cleared once the member list has recorded it.
     trace: parking_lot::Mutex<Option<u64>>,
     state: Mutex<MembershipState>,
 }
@@ -67,7 +70,7 @@ pub(crate) struct FleetSnapshot {
 /// Why the store may have unknown outcomes that no gateway has reported.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FleetView {
-    /// A short token for each listed gateway that has gone silent without a goodbye. It is the same at
+    /// A short token for each listed gateway that has gone silent without a clean shutdown. It is the same at
     /// all gateways, and changes if that gateway returns and goes silent again.
     pub(crate) silent: Vec<String>,
     /// Whether gateways of an earlier release use the store, or did so a moment ago.
@@ -123,7 +126,8 @@ impl Membership {
         periodic::spawn_waking(stop, self, pause, |membership| &membership.changed, round);
     }
 
-    /// Ends this gateway's entry. Unless it has left everything in order, it is listed as silent.
+    /// Marks this gateway's entry as ended. Without `is_in_order`, it is listed as silent instead of stopped,
+    /// which makes another gateway scan for unknown outcomes.
     pub(super) async fn leave(&self, is_in_order: bool) {
         {
             let own = &mut self.state.lock().await.own;
@@ -151,10 +155,13 @@ impl Membership {
     /// The sorted ids of this gateway's sealing keys. `None` if another running gateway may have more.
     pub(super) fn all_keys(&self) -> Option<Vec<String>> {
         let member_list = &self.snapshot.load().member_list;
-        let own = &member_list.members.get(&self.handle.id)?.opens;
+        let own_keys = &member_list.members.get(&self.handle.id)?.opens;
         let has_all = !member_list.may_have_unlisted()
-            && member_list.running().flat_map(|one| &one.opens).all(|key| own.contains(key));
-        let mut keys = has_all.then(|| own.clone())?;
+            && member_list
+                .running()
+                .flat_map(|member| &member.opens)
+                .all(|key| own_keys.contains(key));
+        let mut keys = has_all.then(|| own_keys.clone())?;
         keys.sort_unstable();
         Some(keys)
     }
@@ -205,10 +212,12 @@ impl MembershipState {
         }
     }
 
+    /// Updates this gateway's entry in `member_list`, and marks the entries of gateways that have gone silent.
     fn change(&mut self, member_list: &mut MemberList, handle: &Handle, trace: Option<u64>) {
         let id = &handle.id;
         let now = now();
-        // After a longer gap, this gateway or the store was away, and the others may have been too.
+        // Count at most one interval as silence of the others. After a longer gap, this gateway or the store
+        // was away, and the others may have been unable to write too.
         let since_last = self.read_at.replace(Instant::now()).map(|at| at.elapsed());
         let watched = since_last.unwrap_or_default().min(Duration::from_secs(self.own.every));
         if let Some(trace) = trace {
@@ -227,6 +236,7 @@ impl MembershipState {
         member_list.enter(id, self.own.clone());
     }
 
+    /// Computes the profile of the current policies, if they have changed.
     async fn describe_policy(&mut self, handle: &Handle) {
         let generation = handle.generation.load_full();
         let wait_replicas = self.wait_replicas;
@@ -245,7 +255,8 @@ impl MembershipState {
         self.profile = Some(OwnProfile { generation: number, text, written: None });
     }
 
-    /// A failure is not the round's: others then report a policy that cannot be compared.
+    /// Writes the profile to the store. A failure does not fail the round: other gateways then report a policy
+    /// that cannot be compared.
     async fn store_profile(&mut self, handle: &Handle) {
         let Some(profile) = &mut self.profile else { return };
         let is_fresh = profile.written.is_some_and(|at| at.elapsed() < PROFILE_EVERY);
@@ -257,7 +268,7 @@ impl MembershipState {
         profile.written = stored.is_ok().then(Instant::now);
     }
 
-    /// Also sets the metrics of the fleet.
+    /// Finds the differences and the silent gateways in `member_list`, and sets the metrics of the fleet.
     async fn snapshot(&mut self, handle: &Handle, member_list: MemberList) -> Arc<FleetSnapshot> {
         let differences = self.differences.of(handle, &member_list).await;
         for state in MemberState::ALL {

@@ -1,17 +1,19 @@
-//! `oncegate store copy` and `oncegate store unmark`: the records of one store go to another, and no key
-//! runs twice.
+//! Implements `oncegate store copy` and `oncegate store unmark`, which copy or move the records of one store to
+//! another without letting a key run twice.
 //!
-//! | step | source | target |
+//! Gateways execute nothing on a store that has a [mark](crate::records::mark), a metadata value with the stage
+//! of the copy. A *pass* makes the target equal to the source. The table shows both marks at each step:
+//!
+//! | step | mark of the source | mark of the target |
 //! |---|---|---|
 //! | the target is found to be unused | | checking |
 //! | a pass, while gateways use the source | | incomplete, then copy |
 //! | only with `--move`: a last pass, after the [lease](crate::records::mark::LEASE) | moving | copy |
-//! | | moved | copy |
-//! | | moved | |
+//! | the source is closed | moved | copy |
+//! | the target is opened | moved | |
 //!
-//! Gateways execute nothing on a store with a [mark](crate::records::mark). The source gets its mark before the target loses
-//! its own, so at most one of them is ever open. After an interruption at any step, the same command
-//! continues.
+//! The source gets its mark before the target loses its own, so at most one of them is ever open. After an
+//! interruption at any step, the same command continues.
 
 mod lock;
 mod marks;
@@ -118,6 +120,7 @@ pub async fn unmark(side: &Side, force: bool, progress: &dyn Fn(Progress)) -> Re
     lock.hold(unmarking).await
 }
 
+/// One run of `oncegate store copy`. In its methods, `from` and `to` are the marks of the source and the target.
 struct Run<'a> {
     source: &'a Side,
     target: &'a Side,
@@ -142,7 +145,8 @@ impl Run<'_> {
         let mark = self.claim_target(&from, &mut to).await?;
         let pass = Pass { source, target, lock: self.lock, progress: self.progress };
         let mut totals = MoveTotals::default();
-        // The last pass then has little to write, which keeps the pause short.
+        // A move also makes a first pass while gateways still use the source. The last pass then has little to
+        // write, which keeps the pause short.
         if !options.moves || (source.is_shared && from.first().is_none()) {
             pass.run(&mut totals, Duration::ZERO).await?;
             to.set(Some(&Mark { stage: Stage::Copy, ..mark.clone() })).await?;
@@ -165,7 +169,8 @@ impl Run<'_> {
         Ok(Some(Copied { records, written, removed, running: running.len(), paused }))
     }
 
-    /// The target may be in use, so nothing is copied any more.
+    /// Handles a source that is already marked as moved. If it has moved to this target, the remaining marks
+    /// are set. The target may be in use, so nothing is copied any more.
     async fn finish_earlier_move(
         &self,
         moved: &Mark,
@@ -196,6 +201,8 @@ impl Run<'_> {
         to.set(None).await
     }
 
+    /// Refuses a source that is incomplete or empty. For a move, also refuses a backup, a copy, and a source
+    /// that is being moved elsewhere.
     async fn check_source(&self, from: &Marks<'_>, to: &Marks<'_>) -> Result<()> {
         let source = self.source;
         let mark = from.first();
@@ -248,14 +255,15 @@ impl Run<'_> {
         let other = source.to_string();
         let id = format!("{:016x}", rand::random::<u64>());
         let mut mark = Mark { stage: Stage::Incomplete, id, other, origin };
-        // No gateway has used it since its records were those of this source.
+        // A mark with the source's origin shows that the target's records came from this source, and that no
+        // gateway has used the target since.
         let earlier = to.first().filter(|earlier| to.is_everywhere() && earlier.origin == origin);
         match earlier.map(|earlier| (earlier.stage, earlier)) {
             Some((Stage::Incomplete | Stage::Copy, earlier))
                 if !metadata::has_old_writer(target).await? =>
             {
-                // The id lets a move open the target without another pass. So only the source of that
-                // move keeps it: a backup has the same origin, and older records.
+                // With a matching id, a move may open the target without another pass. So the id is reused only
+                // for the source of that same move. A backup has the same origin too, but older records.
                 let is_of_move = from.first().is_some_and(|own| own.id == earlier.id);
                 if is_of_move && earlier.other == mark.other {
                     mark.id = earlier.id;
@@ -263,7 +271,7 @@ impl Run<'_> {
             }
             Some((Stage::Moved, _)) if !metadata::has_old_writer(target).await? => {}
             Some(_) | None => {
-                // Also before the mark, so that a wrong address does not stop the gateways there.
+                // Check once before setting the mark, so that a wrong address does not stop the gateways there.
                 self.check_unused().await?;
                 let before = to.first();
                 to.set(Some(&Mark { stage: Stage::Checking, ..mark.clone() })).await?;
@@ -294,6 +302,7 @@ impl Run<'_> {
         Ok(())
     }
 
+    /// Waits until every gateway on `side` must have seen the new mark.
     async fn outwait_gateways(&self, side: &Side, step: &'static str) {
         if side.is_shared {
             (self.progress)(Progress::Step(step, None));
@@ -301,6 +310,7 @@ impl Run<'_> {
         }
     }
 
+    /// Closes the source, makes the last pass, and opens the target.
     async fn hand_over(
         &self,
         pass: &Pass<'_>,

@@ -1,5 +1,7 @@
-//! Keeps the [`ProtectedEndpoints`] of all gateways in the store. Only warnings depend on them, so a failure is
-//! only tried again later.
+//! Shares the [`ProtectedEndpoints`] of all gateways through the store. They are the methods and paths on which
+//! requests have had a key, so that the gateway can warn when such requests lose their protection.
+//!
+//! Only warnings depend on them, so a failed sync is simply tried again later.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,11 +1,12 @@
-//! Whether the gateways believe a route that says `receipts = true`.
+//! Tracks whether the gateways can trust a route's setting `receipts = true`.
 //!
-//! They do until its upstream gives a success without a receipt. The route then falls back to the usual rules,
-//! until a gateway loads it without the setting. Records from before that moment are never sent again: their
-//! receipts may not exist.
+//! The setting promises that the upstream writes a *receipt* with each execution, and so recognises a request
+//! that is sent again. The gateways trust it until the upstream returns a success without a receipt. The route
+//! then *falls back* to the usual rules, until a gateway loads it without the setting. Requests that were
+//! reserved before that moment are never sent again, because their receipts may not exist.
 //!
-//! Each operation has two times, which only rise, and gateways keep the later ones. So the order of their writes
-//! does not matter, and a store that has lost the finding gets it back.
+//! The *finding* for an operation is two times, which only rise, and gateways keep the later ones. So the order
+//! of their writes does not matter, and a store that has lost a finding gets it back.
 
 mod budget;
 
@@ -29,7 +30,7 @@ use crate::records::metadata::Update;
 
 /// How often a gateway whose policy has receipts looks for the findings of others.
 const READ_EVERY: Duration = Duration::from_secs(2);
-/// No record is kept longer.
+/// How long the store keeps the findings. No record is kept longer.
 const KEPT: Duration = Duration::from_secs(400 * 86_400);
 
 /// The times of one operation, in microseconds since 1970.
@@ -76,17 +77,19 @@ impl ReceiptTrust {
         self.trusted_since(operation).is_none()
     }
 
-    /// Whether today's `route` sends a request again that went with a receipt, under this operation and fence.
+    /// Whether the current `route` may send a request again that was first sent with a receipt, under the
+    /// operation `sent_as` and with this fence.
     pub(crate) fn may_resend(&self, route: &Route, sent_as: &Operation, fence: Fence) -> bool {
         is_after(fence, self.resends_since(route, sent_as))
     }
 
-    /// The same for records. A record does not name its route, so all routes that may find it must agree.
+    /// As `may_resend`, but for stored records. A record does not name its route, so all routes that may find
+    /// it must agree.
     pub(crate) fn resendable(&self) -> Resendable {
-        let today = self.handle.generation.load_full();
+        let generation = self.handle.generation.load_full();
         let mut marks = HashMap::new();
-        if with_receipts(&today.policy).next().is_some() {
-            for route in guarded(&today.policy) {
+        if with_receipts(&generation.policy).next().is_some() {
+            for route in guarded(&generation.policy) {
                 for sent_as in operations_of(route) {
                     let since = self.resends_since(route, sent_as);
                     let agreed = marks.entry(owner::receipt_mark_of(sent_as)).or_insert(since);
@@ -97,8 +100,9 @@ impl ReceiptTrust {
         Resendable(marks)
     }
 
-    /// **The one rule for sending a request again:** today's route has receipts, it makes the same receipt, and
-    /// receipts have been believed since the request was reserved. Returns that time.
+    /// **The one rule for sending a request again:** the current route has receipts, it makes the same receipt,
+    /// and receipts have been trusted since before the request was reserved. Returns since when they are
+    /// trusted.
     fn resends_since(&self, route: &Route, sent_as: &Operation) -> Option<Timestamp> {
         let is_covered = route.has_receipts()
             && operations_of(route).any(|operation| operation == sent_as)
@@ -106,7 +110,8 @@ impl ReceiptTrust {
         self.trusted_since(sent_as).filter(|_| is_covered)
     }
 
-    /// A success has come without a receipt. If the store cannot be told now, the next round tells it.
+    /// Makes the route fall back, after a success without a receipt. If the store cannot be written now, the
+    /// next round writes the finding.
     pub(crate) async fn distrust(&self, operation: &Operation) {
         {
             let mut findings = self.lock();
@@ -125,7 +130,7 @@ impl ReceiptTrust {
         let _counted = self.share().await;
     }
 
-    /// Ends the fallback of the operations that today's policy has without `receipts`.
+    /// Ends the fallback of the operations that no longer have `receipts` in the current policy.
     pub(crate) async fn policy_changed(&self) {
         let generation = self.handle.generation.load_full();
         let policy = &generation.policy;
@@ -185,7 +190,8 @@ impl ReceiptTrust {
         }
     }
 
-    /// What a value that cannot be read may have said. It is recorded here, so that it replaces that value.
+    /// Handles stored findings that cannot be parsed. They may have listed any operation, so this gateway marks
+    /// all operations with receipts as failed. Returns empty findings, so that the caller overwrites the value.
     fn all_failed(&self) -> Findings {
         let generation = self.handle.generation.load();
         let failed = FailureTimes { failed: clock::now().0, reset: 0 };

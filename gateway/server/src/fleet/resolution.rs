@@ -1,5 +1,8 @@
-//! Resolves keys with an unknown outcome, for operators and probes. A resolution is checked, audited,
-//! applied and counted, in this order. The caller brings the outcome, or the evidence for freeing the key.
+//! Resolves keys with an unknown outcome: stores that the request was executed, or frees the key so that a
+//! retry runs. Operators and probes (requests that ask the upstream) both use this.
+//!
+//! A resolution is checked, audited, applied and counted, in this order. The caller supplies the outcome, or
+//! the evidence for freeing the key.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -203,7 +206,8 @@ pub(crate) async fn resolve_many(
     ended.unwrap_or_else(|_panicked| Err(std::io::Error::other("the gateway failed")))
 }
 
-/// All audit lines share one sync of the file. A record that fails its check is not tried, and has no line.
+/// Checks all records, writes their audit lines with one sync of the file, and then resolves them. A record
+/// that fails its check is not tried, and has no line.
 async fn audit_and_resolve(
     handle: &Handle,
     records: &[(Identity, Record, Found)],
@@ -258,7 +262,7 @@ async fn remember_resolver(
     results: &[Result<(), NotResolved>],
     resolver: &Resolver,
 ) {
-    let mut all = Vec::new();
+    let mut resolutions = Vec::new();
     for ((identity, record, found), _) in
         records.iter().zip(results).filter(|(_, result)| result.is_ok())
     {
@@ -269,9 +273,9 @@ async fn remember_resolver(
             at: now().0,
             fence: fence_of(record).map(|fence| fence.0),
         };
-        all.push((*identity, resolved));
+        resolutions.push((*identity, resolved));
     }
-    resolvers::remember(&handle.store, all).await;
+    resolvers::remember(&handle.store, resolutions).await;
 }
 
 /// Makes the event for the store. Evidence for freeing a key is first checked against the record, its
@@ -415,6 +419,7 @@ fn log_resolution(
     );
 }
 
+/// `None` for a record that cannot be read.
 pub(crate) fn fence_of(record: &Record) -> Option<Fence> {
     (!is_unreadable(record)).then_some(record.claim.fence)
 }

@@ -1,12 +1,13 @@
-//! The index of unknown outcomes: exact totals and ordered lists without a scan of the store.
+//! Maintains the *index* of unknown outcomes: a list in the store's metadata, which gives operators exact
+//! totals and ordered lists without a scan of the store.
 //!
-//! The records are the truth, and no decision about a request reads the index. One rule keeps it true: **a
-//! gateway that may have changed whether a record is unknown reads that record, and sets its entry**
-//! ([`write`]). A request that succeeds at once changes no entry.
+//! The records are the source of truth, and no decision about a request reads the index. One rule keeps the
+//! index correct: **a gateway that may have changed whether a record is unknown reads that record, and sets its
+//! entry** ([`write`]). A request that succeeds at once changes no entry.
 //!
-//! A gateway that dies, or is of an earlier release, reports nothing. The fleet shows that, and one gateway
-//! then scans the store in the background ([`scan`]). Until it has finished, the index is incomplete.
-//! It also scans when the fleet's sealing keys have changed ([`sealing`]).
+//! A gateway that dies, or is of an earlier release, reports nothing. The member list shows such gateways, and
+//! one gateway then scans the store in the background ([`scan`]). Until it has finished, the index is
+//! incomplete. It also scans when the gateways' sealing (encryption) keys have changed ([`sealing`]).
 
 pub(crate) mod executions;
 mod scan;
@@ -49,17 +50,17 @@ pub(crate) struct Current {
     snapshot: Arc<Snapshot>,
     resendable: Resendable,
     pub(crate) at: Timestamp,
-    /// If not, a scan is due or running, and may find more.
+    /// `false` while a scan is due or running, which may find more.
     pub(crate) is_complete: bool,
 }
 
 impl Current {
-    /// Those that need an operator or a probe, in the order of their identities.
+    /// The entries that need an operator or a probe, in the order of their identities.
     pub(crate) fn entries(&self) -> impl Iterator<Item = &Entry> {
         self.with_resendable().filter(|entry| !is_resendable(&self.resendable, entry))
     }
 
-    /// Also those that a retry sends again, because they have a receipt.
+    /// All entries, including those that a retry will send again because their route has receipts.
     pub(crate) fn with_resendable(&self) -> impl Iterator<Item = &Entry> {
         self.snapshot.entries(self.at)
     }
@@ -116,8 +117,11 @@ impl UnknownOutcomes {
         Current { snapshot, resendable: self.receipts.resendable(), at: clock::now(), is_complete }
     }
 
-    /// A part of a scan of the store. Under a lost sealing key, records are unknown that the store takes for
-    /// finished. Then all are read, and a part may be short. So may one with records that a retry sends again.
+    /// One page of a scan of the store.
+    ///
+    /// A record whose sealing key is lost is unknown, although the store sees it as finished. If there may be
+    /// such records, all records are read and filtered here. Records that a retry will send again are filtered
+    /// out too. So a page may have fewer than `limit` records.
     pub(crate) async fn list(
         &self,
         from: Option<&str>,
@@ -204,7 +208,7 @@ impl UnknownOutcomes {
         READ_EVERY
     }
 
-    /// Replaces the copy, and fetches the buckets that have changed.
+    /// Updates this gateway's copy of the index. Only the buckets that have changed are fetched.
     async fn read(&self) -> Result<(), Error> {
         let store = &self.store;
         let index = &self.store.unknown;

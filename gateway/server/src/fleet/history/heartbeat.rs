@@ -36,7 +36,8 @@ pub(super) struct Heartbeats {
 }
 
 impl Heartbeats {
-    /// Sends the next heartbeat. If the store has lost data, returns the losses and whether each part has one.
+    /// Sends the next heartbeat. If the store has lost data, returns the losses, and whether all parts of the
+    /// store are affected.
     pub(super) async fn send(&mut self, handle: &Handle) -> Option<(Vec<Loss>, bool)> {
         self.number += 1;
         let found = handle.store.sign(&handle.id, self.number).await.ok()?;
@@ -69,7 +70,8 @@ fn detect_loss(last: Option<LastHeartbeat>, found: Heartbeat, now: Instant) -> O
     }
 }
 
-/// What counts as lost. A possible loss does only if the policy history, which does not expire, has gone back too.
+/// The losses that are certain. A `Possible` loss counts only if the policy history, which does not expire, has
+/// also gone back to an earlier state.
 pub(super) fn confirmed(losses: &[Loss], history_went_back: bool) -> Vec<Loss> {
     let confirm = |loss: &Loss| match loss {
         Loss::Possible => history_went_back.then_some(Loss::Everything),

@@ -1,4 +1,7 @@
-//! Which settings `tenant` the policies on this store have had, and for how long their records can live.
+//! Remembers the earlier values of the authenticators' `tenant` setting, and how long their records can live.
+//!
+//! `tenant` lists fields of a credential, such as an organisation's id, that become part of the caller. Adding
+//! a field changes the identities of records, so a retry must also look under the earlier setting.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,12 +15,13 @@ use oncegate_rules::stored::policy_history::ACTIVE_WINDOW;
 
 use crate::base::clock;
 
-/// The records of an earlier setting.
+/// Which records under an earlier `tenant` setting are meant.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Records {
-    /// Those that gateways with that setting have made.
+    /// The records that gateways made while they had that setting.
     Made,
-    /// Also those that later gateways have held for them.
+    /// Also the records that gateways with a later setting have reserved under the earlier one. These can exist
+    /// for one more record lifetime.
     Held,
 }
 
@@ -38,7 +42,8 @@ pub(crate) struct TenantHistory {
 }
 
 impl TenantHistory {
-    /// The JSON pointers of each setting that had fewer of the rule's `fields`, and may have such `records`.
+    /// The earlier settings of this rule that had only some of `fields`, and may still have such `records`.
+    /// Each setting is a list of JSON pointers.
     pub(crate) fn earlier(
         &self,
         rule: KeyRule<'_>,
@@ -53,19 +58,20 @@ impl TenantHistory {
             Vec::from_iter((!self.is_complete.load(Ordering::Acquire)).then(Vec::new));
         let known = self.known.load();
         let settings = known.get(rule.operation.as_str()).into_iter().flatten();
-        // Nearly always there is none, so this allocates nothing.
+        // Nearly always there is no setting with fewer fields, and then nothing is allocated.
         let mut shorter =
             settings.filter(|(scope, _)| scope.tenant.len() < fields.len()).peekable();
         if shorter.peek().is_none() {
             return earlier;
         }
-        let own = Scope::new(rule.scope, fields);
+        let current = Scope::new(rule.scope, fields);
         let now = clock::seconds();
         let is_alive = |expiry: &Expiry| match records {
             Records::Made => now <= expiry.made,
             Records::Held => now <= expiry.held,
         };
-        let alive = shorter.filter(|(setting, expiry)| own.extends(setting) && is_alive(expiry));
+        let alive =
+            shorter.filter(|(setting, expiry)| current.extends(setting) && is_alive(expiry));
         earlier.extend(alive.map(|(setting, _)| setting.tenant.clone()));
         // All gateways reserve in the same order.
         earlier.sort_unstable();

@@ -1,4 +1,7 @@
-//! Reads and writes the policy history and the rule sets that it names.
+//! Reads and writes the policy history and its rule sets.
+//!
+//! A *rule set* is the key settings of all routes of a policy, stored as one metadata value. The *policy
+//! history* is another value, which lists the rule sets that gateways have used, and when.
 
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
@@ -27,6 +30,7 @@ const DAY: u64 = 24 * 60 * 60;
 /// The limit of attempts to write the policy history while other gateways write it too.
 const MERGES_MAX: usize = 8;
 
+/// The name of the metadata value that has the rule set `set`.
 pub(crate) fn rules_of(set: &str) -> String {
     format!("{RULES_PREFIX}{set}")
 }
@@ -75,7 +79,7 @@ pub(super) struct HistoryWriter {
     pub(super) made: u64,
     /// When a gateway last wrote to the policy history.
     pub(super) latest: u64,
-    /// Marks of other gateways' secrets that were already reported.
+    /// Short digests of the incompatible secrets of other gateways that were already reported.
     reported_secrets: HashSet<String>,
     /// The scopes of each rule set in the policy history, so that each is read only once.
     scopes: HashMap<String, Vec<ScopeUse>>,
@@ -155,7 +159,7 @@ impl HistoryWriter {
     }
 }
 
-/// The rules of one generation.
+/// The rule set of this gateway's current policies. `set` is its id, and `kept` is its lifetime in the store.
 struct OwnRuleSet {
     generation: u64,
     set: String,
@@ -218,6 +222,8 @@ impl OwnRuleSet {
             history.begin(&self.set);
         }
         history.mark_used(&self.set, &self.secrets, clock::seconds());
+        // `put_memo` returns the value that it has replaced. If another gateway has added something to that
+        // value meanwhile, merge it in and write again.
         for _ in 0..MERGES_MAX {
             let text = serde_json::to_vec(&history).unwrap_or_default();
             let replaced = store.put_memo(POLICY_HISTORY, text, HISTORY_KEPT).await?;
@@ -232,7 +238,8 @@ impl OwnRuleSet {
     }
 }
 
-/// Tells the fleet about a policy history that an earlier release has written.
+/// If a gateway of an earlier release wrote the history last, reports that to the member list, in which such a
+/// gateway has no entry.
 pub(super) fn note_writer(membership: &Membership, history: &PolicyHistory) {
     if !history.writer_is_listed {
         membership.note_trace(history.heartbeats);

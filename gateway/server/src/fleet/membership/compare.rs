@@ -1,4 +1,5 @@
-//! Finds the differences between running gateways, and says which of them can let a key run twice.
+//! Finds the differences in version and policy between the gateways that share a store, and says which of them
+//! can let a key run twice. Policies are compared by their `Profile`, a summary of their settings.
 //!
 //! A setting counts as dangerous unless [`HARMLESS`] lists it.
 
@@ -10,7 +11,7 @@ use super::profile::{KEY_RULE, Part, Profile};
 
 /// Settings that never decide whether a request is executed.
 const HARMLESS: &[&str] = &[
-    // Of a route. The key rule covers the operation of a guarded one.
+    // Settings of a route. `operation` is here because, for a guarded route, it is compared as part of `KEY_RULE`.
     "answer_within",
     "client_retries_for",
     "expired_status",
@@ -83,6 +84,8 @@ pub(crate) fn groups(running: &[&Member], by: fn(&Member) -> &String) -> BTreeMa
     found.into_iter().map(|(value, members)| (value.clone(), Group::of(&members))).collect()
 }
 
+/// The difference in version, if there is one. `unlisted_since` is set if gateways of an earlier release, which
+/// have no entry in the member list, are running too.
 pub(crate) fn versions(
     running: &[&Member],
     unlisted_since: Option<u64>,
@@ -102,10 +105,10 @@ pub(crate) fn versions(
 }
 
 /// Compares each policy with each other one. `None` stands for a profile that is not available.
-pub(crate) fn policies(all: &[(Group, Option<Arc<Profile>>)]) -> Vec<FleetDifference> {
+pub(crate) fn policies(policies: &[(Group, Option<Arc<Profile>>)]) -> Vec<FleetDifference> {
     let mut found = BTreeMap::<String, FleetDifference>::new();
-    for (at, (one, ours)) in all.iter().enumerate() {
-        for (other, theirs) in &all[at + 1..] {
+    for (at, (one, ours)) in policies.iter().enumerate() {
+        for (other, theirs) in &policies[at + 1..] {
             let mut report = |what: String, can_run_twice: bool, ours: &str, theirs: &str| {
                 if found.get(&what).is_none_or(|known| can_run_twice && !known.can_run_twice) {
                     let detail = format!("{ours} at {}; {theirs} at {}", one.names, other.names);
@@ -132,6 +135,7 @@ pub(crate) fn policies(all: &[(Group, Option<Arc<Profile>>)]) -> Vec<FleetDiffer
 
 /// Calls `report` with the subject, whether a key can run twice, and both values.
 fn profiles(ours: &Profile, theirs: &Profile, report: &mut impl FnMut(String, bool, &str, &str)) {
+    // Gateways of unrelated services may share a store.
     if !ours.has_service_of(theirs) {
         return;
     }
@@ -144,7 +148,8 @@ fn profiles(ours: &Profile, theirs: &Profile, report: &mut impl FnMut(String, bo
             report(title.clone(), part.affects_guards, "present", "missing");
             continue;
         };
-        // A setting that only one of them has comes with `guarded`, `method` or the version.
+        // Skip a setting that only one side has. It follows from a difference in `guarded`, `method` or the
+        // version, which is reported itself.
         for (name, value) in &part.settings {
             if let Some(differs) = other.settings.get(name).filter(|other| *other != value) {
                 let is_dangerous = is_dangerous(title, name, part, other);
@@ -166,15 +171,17 @@ fn profiles(ours: &Profile, theirs: &Profile, report: &mut impl FnMut(String, bo
 }
 
 fn is_dangerous(title: &str, setting: &str, one: &Part, other: &Part) -> bool {
-    let is_open_route = title.starts_with("route") && !one.affects_guards && !other.affects_guards;
-    // During an overlap, an execution holds the records of all its rules.
+    let is_unguarded_route =
+        title.starts_with("route") && !one.affects_guards && !other.affects_guards;
+    // During an overlap, an execution reserves the records of the old and the new key rule. So different key
+    // rules are safe if one side's overlap includes the other side's rule.
     let overlaps = |new: &Part, old: &Part| {
         let mut rules = new.former_rule.iter().chain(&new.earlier_rules);
         rules.any(|rule| Some(rule) == old.settings.get(KEY_RULE))
     };
     let is_bridged = overlaps(one, other) || overlaps(other, one);
     let is_covered = is_bridged && [KEY_RULE, "overlap"].contains(&setting);
-    !(is_open_route || is_covered || HARMLESS.contains(&setting))
+    !(is_unguarded_route || is_covered || HARMLESS.contains(&setting))
 }
 
 #[cfg(test)]

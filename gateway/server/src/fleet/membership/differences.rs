@@ -1,7 +1,7 @@
-//! Keeps the list of differences in the fleet, and logs those that last.
+//! Keeps the list of differences between the gateways that share a store, and logs those that last.
 //!
-//! Profiles are read from the store only while running gateways have different ones, and compared only
-//! when these change.
+//! A gateway stores a summary of its policy's settings, its *profile*. Profiles are read from the store only
+//! while running gateways have different ones, and compared only when these change.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ pub(super) struct Differences {
     /// What `of_policies` was made from: each policy's digest and gateways, and whether it was read.
     compared: Vec<(String, Group, bool)>,
     of_policies: Vec<FleetDifference>,
-    /// By subject.
+    /// The current differences, by their `what`.
     known: HashMap<String, Known>,
 }
 
@@ -75,16 +75,18 @@ impl Differences {
         });
         let input: Vec<(String, Group, bool)> = input.collect();
         if input != self.compared {
-            let all = input.iter();
-            let all = all.map(|(name, group, _)| (group.clone(), self.profiles.get(name).cloned()));
-            let all: Vec<_> = all.collect();
+            let policies = input.iter();
+            let policies =
+                policies.map(|(name, group, _)| (group.clone(), self.profiles.get(name).cloned()));
+            let policies: Vec<_> = policies.collect();
             self.of_policies =
-                handle.blocking_pool.run(async move { compare::policies(&all) }).await;
+                handle.blocking_pool.run(async move { compare::policies(&policies) }).await;
             self.compared = input;
         }
     }
 
-    /// Keeps the first `since` of each difference, which a restart of one side would move.
+    /// Gives each difference the `since` that it had when it was first found, because restarting one of the
+    /// gateways would move that time. Logs a difference once it has lasted for `LOG_AFTER`.
     fn remember(&mut self, found: &mut [FleetDifference]) {
         let mut before = std::mem::take(&mut self.known);
         for FleetDifference { what, since, can_run_twice, detail } in found {

@@ -1,8 +1,11 @@
-//! The member list: one metadata value in which each gateway keeps its own entry.
+//! The member list: one metadata value in the store, in which each gateway keeps its own entry.
 //!
-//! The state of a gateway does not depend on the clocks of two machines. A gateway raises a counter in its entry. It is
-//! *silent* when another gateway has watched that counter stand still, by its own monotonic clock and
-//! only while it could read the store itself.
+//! Deciding whether a gateway is alive does not compare the clocks of two machines. A gateway raises a counter
+//! in its entry. It is *silent* when another gateway has watched that counter stand still, by its own monotonic
+//! clock and only while it could read the store itself.
+//!
+//! Gateways of early releases keep no entry. They are *unlisted*, and are noticed only by their writes to the
+//! policy history. Such a write is called a *trace*.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -21,8 +24,8 @@ const STOPPED_KEPT: u64 = 10 * 60;
 const SILENT_AFTER: u64 = 5;
 /// The id of one entry that stands for all gateways without their own.
 const UNLISTED: &str = "unlisted";
-/// Its interval, in seconds. An earlier release writes the policy history every 10 s, and a later one finds
-/// that within another 10 s. Both fit into [`SILENT_AFTER`] of these intervals.
+/// The write interval of the entry `UNLISTED`, in seconds. An earlier release writes the policy history every
+/// 10 s, and a later one finds that within another 10 s. Both fit into [`SILENT_AFTER`] of these intervals.
 const UNLISTED_EVERY: u64 = 7;
 
 /// All entries, by the random id of their process.
@@ -72,7 +75,7 @@ pub(crate) enum MemberState {
     Running,
     /// It was killed, hangs, or cannot reach the store.
     Silent,
-    /// It has shut down in order.
+    /// It has shut down cleanly.
     Stopped,
 }
 
@@ -90,7 +93,7 @@ impl MemberState {
 }
 
 impl Member {
-    /// In seconds.
+    /// After how many seconds without a write this gateway counts as silent.
     fn silent_after(&self) -> u64 {
         self.every.max(1).saturating_mul(SILENT_AFTER)
     }
@@ -202,7 +205,8 @@ struct WatchedMember {
 }
 
 impl SilenceWatch {
-    /// Takes in a member list that was read `watched` after the one before, and marks its silent entries.
+    /// Compares the member list with the previous one, and marks the entries that have gone silent. `watched`
+    /// is the time between the two reads.
     pub(crate) fn observe(&mut self, member_list: &mut MemberList, watched: Duration, now: u64) {
         let before = std::mem::take(&mut self.0);
         for (id, member) in member_list.members.iter_mut().filter(|(_, one)| one.ended.is_none()) {
@@ -223,8 +227,9 @@ impl SilenceWatch {
         }
     }
 
-    /// A token for each silent entry. An entry that looks old by the clock counts until it is seen to
-    /// change, so that a start after the death of all gateways need not wait. A wrong guess costs a scan.
+    /// A token for each silent entry. An entry that looks old by the wall clock also counts, until it is seen
+    /// to change. So a gateway that starts after all others have died need not wait. A wrong guess only costs a
+    /// scan for unknown outcomes.
     pub(crate) fn silent_tokens(&self, member_list: &MemberList, now: u64) -> Vec<String> {
         let silent = member_list.members.iter().filter(|(id, member)| match member.state() {
             MemberState::Silent => true,

@@ -1,7 +1,7 @@
-//! The profile of a policy: its effective settings, in a form that other gateways can compare.
+//! The *profile* of a policy: its effective settings, in a form that other gateways can compare.
 //!
-//! [`Profiled`] lists the settings. Paths, addresses and the layout of the files are left out. Text can hold
-//! a secret, so it is reduced to a [`secret_mark`], which is too short to verify a guess.
+//! [`Profiled`] lists the settings. Paths, addresses and the layout of the files are left out. Text can hold a
+//! secret, so it is reduced to a [`secret_mark`], a digest that is too short to verify a guess.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +21,7 @@ use crate::rules::generation::Generation;
 
 /// The setting that stands for everything that decides a route's identities and fingerprints.
 pub(super) const KEY_RULE: &str = "key rule";
-/// A longer value is shown as a mark.
+/// A longer value is replaced by its `secret_mark`.
 const VALUE_BYTES_MAX: usize = 48;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -30,7 +30,8 @@ pub(crate) struct Profile {
     /// By title, such as "route `POST /v1/payments`".
     pub(super) parts: BTreeMap<String, Part>,
     pub(super) secrets: SecretMarks,
-    /// Its guarded operations and its endpoints.
+    /// The names of the guarded operations and the addresses of the upstreams. They show whether two policies
+    /// are for the same service.
     pub(super) service: BTreeSet<String>,
 }
 
@@ -59,7 +60,9 @@ impl Profile {
         let mut profile =
             Self { secrets: generation.key_settings.secrets.clone(), ..Self::default() };
         let mut guarded = RouteIndex::default();
-        for (at, route) in policy.routes.iter().enumerate().filter(|(_, one)| one.guard.is_some()) {
+        for (at, route) in
+            policy.routes.iter().enumerate().filter(|(_, route)| route.guard.is_some())
+        {
             guarded.insert(&route.matcher, at);
             profile.service.insert(route.operation.to_string());
         }
@@ -173,7 +176,8 @@ impl Part {
     }
 }
 
-/// Numbers, durations and choices as they are, and anything else as a mark.
+/// A value as the profile has it. Numbers, durations and choices stay readable. Quoted text may hold a secret,
+/// so it is replaced by a short digest, and so is a long value.
 fn shown(value: &str) -> String {
     match value.len() <= VALUE_BYTES_MAX && !value.contains('"') {
         true => value.to_lowercase(),

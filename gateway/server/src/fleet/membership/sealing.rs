@@ -1,10 +1,12 @@
-//! Decides when a gateway begins to use its sealing key. A gateway without that key would answer
-//! *unknown* for every record that is sealed with it.
+//! Decides when a gateway begins to *seal* (encrypt) stored responses with its key `sealing.current`. It waits
+//! until all running gateways have that key, because a gateway without it would answer *unknown* for every
+//! record that is sealed with it.
 //!
-//! A gateway that has begun never goes back. Otherwise one gateway that starts without keys would make
-//! the whole fleet store answers in the clear.
+//! A gateway that has begun never goes back. Otherwise one gateway that starts without keys would make all
+//! gateways store responses unencrypted.
 //!
-//! For the same reason, unsealed answers are not compressed while an earlier release may be running.
+//! Likewise, unsealed responses are not compressed while a gateway of an earlier release, which could not read
+//! them, may be running.
 
 use oncegate_policy::process::Sealing;
 use oncegate_store::SealingSwitch;
@@ -34,7 +36,7 @@ impl SealingGate {
         self.switch.pause_compression(member_list.may_have_unlisted());
         if let Some(wanted) = self.wanted.clone() {
             let others =
-                member_list.listed().filter(|(id, one)| *id != own_id && one.ended.is_none());
+                member_list.listed().filter(|(id, member)| *id != own_id && member.ended.is_none());
             let others: Vec<&Member> = others.map(|(_, member)| member).collect();
             let chosen = self.choose(&wanted, &others, member_list.may_have_unlisted()).cloned();
             if chosen.as_ref() == Some(&wanted) {
@@ -56,6 +58,7 @@ impl SealingGate {
         (own.seals, own.waits_for) = (self.switch.current().cloned(), self.wanted.clone());
     }
 
+    /// The key to seal with: `wanted` if that is safe, otherwise the best fallback. `None` means no sealing.
     fn choose<'a>(
         &'a self,
         wanted: &'a String,
@@ -72,7 +75,7 @@ impl SealingGate {
             .or_else(|| keys().find(is_used))
             .or_else(|| keys().find(is_shared))
             .or_else(|| self.switch.current().filter(|_| self.has_chosen))
-            // It would answer *unknown* for its own records.
+            // A gateway that refuses unsealed records must seal, or it would answer *unknown* for its own records.
             .or_else(|| Some(wanted).filter(|_| !self.accepts_unsealed))
     }
 }
@@ -80,17 +83,18 @@ impl SealingGate {
 /// Keys that some gateways use or wait for, and others lack.
 pub(crate) fn differences(running: &[&Member], may_have_unlisted: bool) -> Vec<FleetDifference> {
     let mut keys: Vec<&String> =
-        running.iter().flat_map(|one| [&one.seals, &one.waits_for]).flatten().collect();
+        running.iter().flat_map(|member| [&member.seals, &member.waits_for]).flatten().collect();
     keys.sort_unstable();
     keys.dedup();
     let difference = |key: &String| {
-        let those = |fits: &dyn Fn(&Member) -> bool| {
-            let found: Vec<&Member> = running.iter().copied().filter(|one| fits(one)).collect();
+        let group_where = |fits: &dyn Fn(&Member) -> bool| {
+            let found: Vec<&Member> =
+                running.iter().copied().filter(|member| fits(member)).collect();
             (!found.is_empty()).then(|| Group::of(&found))
         };
-        let lacking = those(&|one| !one.opens.contains(key));
-        let using = those(&|one| one.seals.as_ref() == Some(key));
-        let waiting = those(&|one| one.waits_for.as_ref() == Some(key));
+        let lacking = group_where(&|member| !member.opens.contains(key));
+        let using = group_where(&|member| member.seals.as_ref() == Some(key));
+        let waiting = group_where(&|member| member.waits_for.as_ref() == Some(key));
         let (since, detail) = match (using, waiting, lacking) {
             (Some(using), _, Some(Group { names, since })) => (
                 using.since.max(since),

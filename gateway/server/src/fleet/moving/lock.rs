@@ -1,8 +1,8 @@
-//! Lets one command at a time write to a store. A slow copy must not go on writing after another command
-//! has opened its target.
+//! Lets one `oncegate store` command at a time write to a store. A slow copy must not go on writing after
+//! another command has opened its target.
 //!
-//! A command that has lost the lock stops. Its writes of records have a deadline by the store's clock,
-//! because a process can be paused between a check and a write.
+//! A command that has lost the lock stops. Its writes of records have a deadline by the store's clock, because
+//! a process can be paused between a check and a write.
 
 use std::time::{Duration, Instant};
 
@@ -16,7 +16,8 @@ use super::side::{Progress, Refused, Side, refuse};
 use crate::records::lock::{self, while_renewing};
 
 const HELD_FOR: Duration = Duration::from_secs(10);
-/// Less than [`HELD_FOR`], because the clocks of a cluster's nodes may differ.
+/// How long after a renewal the store still accepts this command's writes. It is less than [`HELD_FOR`],
+/// because the clocks of a cluster's nodes may differ.
 const WRITES_FOR: Duration = Duration::from_secs(8);
 const RENEW_EVERY: Duration = Duration::from_secs(1);
 const RETRY_EVERY: Duration = Duration::from_millis(200);
@@ -74,6 +75,7 @@ impl<'a> MoveLock<'a> {
                 refuse!("this command has lost its lock on {side}, after a pause. Run it again");
             }
             (*renewed, *store_time) = (sent, time);
+            // After a slow renewal, much of the new term is already over, so renew again.
             if sent.elapsed() < HELD_FOR / 2 {
                 break;
             }

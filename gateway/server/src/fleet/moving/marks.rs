@@ -1,7 +1,8 @@
-//! Reads and writes all copies of a store's [mark](crate::records::mark).
+//! Reads and writes a store's [mark](crate::records::mark), which closes the store to gateways during a copy or
+//! a move. The mark is stored in several copies, and a gateway reads any one of them.
 //!
-//! The first copy is always changed first, by compare-and-set, so it decides between two commands. The
-//! others differ from it only after an interruption.
+//! The first copy is always changed first, by compare-and-set, so it decides between two commands. The others
+//! differ from it only after an interruption.
 
 use anyhow::Result;
 use futures::future::try_join_all;

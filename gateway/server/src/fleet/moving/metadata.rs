@@ -1,8 +1,8 @@
-//! What a copy does with everything but records.
+//! Copies everything but the records for `oncegate store copy`: the ledger (hourly counts) and the metadata.
 //!
-//! The ledger and all metadata are copied, also values that this release does not know. [`MemoKind`] names
-//! the exceptions, which describe one store or its gateways, or follow from its records. They would mislead
-//! the gateways on the target, which make their own.
+//! All metadata is copied, also values that this release does not know. [`MemoKind`] lists the exceptions,
+//! which describe one store or its gateways, or follow from its records. They would mislead the gateways on the
+//! target, which make their own.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -57,8 +57,9 @@ pub(super) async fn has_old_gateways(side: &Side) -> Result<bool> {
         || member_list.unlisted_seen().is_some_and(is_recent))
 }
 
-/// A Redis user may not read how long a value has left. So each gets its full lifetime again, as when a
-/// gateway writes it. Keeping one for longer does no harm.
+/// Copies the policy history and its rule sets. The Redis user may lack the right to read a value's remaining
+/// lifetime. So each value gets its full lifetime again, as when a gateway writes it. Keeping one for longer
+/// does no harm.
 pub(super) async fn copy_history(source: &Side, target: &Side) -> Result<()> {
     let put = async |name: &str, text: Option<Vec<u8>>, kept: Duration| {
         target.change(name, kept, |_| text.clone()).await
@@ -90,10 +91,10 @@ pub(super) async fn copy_history(source: &Side, target: &Side) -> Result<()> {
 /// Gives the target the source's values that belong to the records, and no others. Call it late in a pass:
 /// gateways write such values also while their store is being moved.
 pub(super) async fn copy_others(source: &Side, target: &Side, lock: &MoveLock<'_>) -> Result<()> {
-    let (ours, theirs) =
+    let (source_names, target_names) =
         try_join!(source.call(source.store.memo_names()), target.call(target.store.memo_names()))?;
     let is_history = |name: &str| name == POLICY_HISTORY || name.starts_with(RULES_PREFIX);
-    let mut names: BTreeSet<String> = ours.into_iter().chain(theirs).collect();
+    let mut names: BTreeSet<String> = source_names.into_iter().chain(target_names).collect();
     names.retain(|name| MemoKind::of(name) == MemoKind::OfRecords && !is_history(name));
     for name in names {
         let text = source.memo(&name).await?;
@@ -104,7 +105,7 @@ pub(super) async fn copy_others(source: &Side, target: &Side, lock: &MoveLock<'_
     Ok(())
 }
 
-/// All pages by their hour, also the empty ones.
+/// Reads the ledger: one page for each hour, also the empty ones.
 pub(super) async fn ledger(side: &Side) -> Result<Vec<(u64, LedgerPage)>> {
     let hour = side.time().await?.0 / MICROS_PER_SECOND / 3600;
     // The clock of a gateway may be in the next hour.

@@ -1,7 +1,8 @@
-//! One pass: afterwards the target has what the source had when the pass began, and nothing else.
+//! One *pass* of `oncegate store copy`. Afterwards the target store has what the source had when the pass
+//! began, and nothing else.
 //!
-//! It compares the headers of both sides, and transfers only records that differ. So a second pass is
-//! quick, and no position has to be remembered for after an interruption.
+//! A pass compares the record headers of both stores, and transfers only records that differ. So a second pass
+//! is quick, and an interrupted copy needs no saved position.
 
 use std::time::{Duration, Instant};
 
@@ -49,17 +50,18 @@ impl MoveTotals {
 }
 
 impl Pass<'_> {
-    /// Follows running executions for up to `wait`, so that their endings are copied too.
+    /// Makes the pass. Then copies the records of running executions again for up to `wait`, so that their
+    /// outcomes reach the target too.
     pub(super) async fn run(&self, totals: &mut MoveTotals, wait: Duration) -> Result<()> {
         let Self { source, target, progress, .. } = *self;
         let reconnects = || [source, target].map(|side| side.store.reconnects());
-        let before = reconnects();
+        let reconnects_before = reconnects();
         progress(Progress::Step("listing records", None));
         // First, so that a gateway that starts on the target compares its policies with the history.
         self.lock.keep().await?;
         metadata::copy_history(source, target).await?;
-        let (mut ids, others) = try_join!(source.identities(), target.identities())?;
-        ids.extend(others);
+        let (mut ids, target_ids) = try_join!(source.identities(), target.identities())?;
+        ids.extend(target_ids);
         ids.sort_unstable();
         ids.dedup();
 
@@ -83,7 +85,10 @@ impl Pass<'_> {
         // The target's gateways must scan for unknown outcomes, even if they did so before the copy.
         target.call(unknown::want_scan(&target.metered)).await?;
         // After a failover, a listing may lack records, and the target may lack writes.
-        ensure!(reconnects() == before, "a connection to a store was lost during the copy");
+        ensure!(
+            reconnects() == reconnects_before,
+            "a connection to a store was lost during the copy"
+        );
         Ok(())
     }
 
@@ -108,22 +113,22 @@ impl Pass<'_> {
 
     async fn copy_batch(&self, ids: &[Identity]) -> Result<MoveTotals> {
         let Self { source, target, .. } = *self;
-        let (ours, theirs) = try_join!(
+        let (in_source, in_target) = try_join!(
             source.call(source.store.export(ids, Extent::Header)),
             target.call(target.store.export(ids, Extent::Header)),
         )?;
         let mut totals = MoveTotals::default();
         let mut changed = Vec::new();
         let mut bytes = 0;
-        for ((id, ours), theirs) in ids.iter().zip(ours).zip(theirs) {
-            match (ours, theirs) {
+        for ((id, in_source), in_target) in ids.iter().zip(in_source).zip(in_target) {
+            match (in_source, in_target) {
                 (None, None) => {}
-                (Some(ours), Some(theirs)) if ours.is_same_as(&theirs) => {
-                    totals.count(*id, Some(&ours));
+                (Some(in_source), Some(in_target)) if in_source.is_same_as(&in_target) => {
+                    totals.count(*id, Some(&in_source));
                 }
-                (ours, _) => {
+                (in_source, _) => {
                     changed.push(*id);
-                    bytes += ours.as_ref().map_or(0, RawRecord::size);
+                    bytes += in_source.as_ref().map_or(0, RawRecord::size);
                 }
             }
             if bytes >= BATCH_BYTES {

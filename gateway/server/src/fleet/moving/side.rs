@@ -1,4 +1,5 @@
-//! A store as the source or target of a copy, and what a copy reports.
+//! `Side` is the source or the target store of `oncegate store copy`. This file also has the types in which
+//! that command reports its progress and its refusals.
 
 use std::fmt;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use crate::records::metered::MeteredStore;
 /// The lifetime of metadata that must not expire.
 pub(super) const FOR_GOOD: Duration = Duration::from_secs(50 * 365 * 24 * 60 * 60);
 
-/// An open store, without sealing.
+/// An open store. Sealed (encrypted) records are passed through as they are.
 pub struct Side {
     pub(crate) store: Arc<dyn RawStore>,
     /// The same store, for locks and changes of metadata.
@@ -65,7 +66,8 @@ impl Side {
         call.await.with_context(|| self.place.clone())
     }
 
-    /// Also checks that the store can be used. Its health knows best why not.
+    /// The time by the store's clock. This also checks that the store can be used. If it cannot, the error is
+    /// taken from the store's health, which has the better explanation.
     pub(super) async fn time(&self) -> Result<Timestamp> {
         let time = self.call(self.store.time()).await;
         time.map_err(|error| match self.store.health().problem {

@@ -1,4 +1,5 @@
-//! A gateway's part in a move: it reads its store's [mark](crate::records::mark) in the background.
+//! A gateway's part in `oncegate store copy`: it reads its store's [mark](crate::records::mark) in the
+//! background. A mark says that the store is being copied or has moved, and that nothing may be executed on it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +17,8 @@ use crate::records::metadata::Update;
 use crate::records::metered::MeteredStore;
 
 const READ_EVERY: Duration = Duration::from_secs(LEASE.as_secs() / 3);
-/// While the store has a mark, so that a gateway on the target serves soon after the move.
+/// The interval while the store has a mark. It is short, so that a gateway on the target serves soon after the
+/// move.
 const MARKED_READ_EVERY: Duration = Duration::from_millis(200);
 
 /// Reads the mark before the first request. A failure is counted, and each request then reads it.
@@ -31,7 +33,8 @@ pub(crate) async fn begin(handle: &Handle) {
     }
 }
 
-/// Tells a later copy what a directory does not show: its namespace, and that it is no backup any more.
+/// Writes into an embedded store what a later `oncegate store copy` cannot see from its directory: the
+/// namespace, and that the store is no longer an unused backup.
 async fn describe_store(handle: &Handle) -> Result<(), Error> {
     let namespace = Some(handle.namespace.clone().into_bytes());
     for (name, value) in [(NAMESPACE, namespace), (BACKUP_MEMO, None)] {

@@ -1,4 +1,5 @@
-//! Limits the requests that one gateway sends again, so that an upstream in trouble gets no storm.
+//! A rate limit for the requests that one gateway sends again on routes with `receipts = true`, so that a
+//! failing upstream gets no retry storm. It works like a token bucket for each operation.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -9,23 +10,23 @@ use tokio::time::Instant;
 
 /// How many resends of one operation may go at once, as after a crash of the upstream.
 const BURST: u32 = 200;
-/// After those, one may go in this time.
+/// After the burst, one resend is allowed in each such interval.
 const INTERVAL: Duration = Duration::from_millis(50);
 
-/// For each operation, the time at which its budget is whole again.
+/// For each operation, the time at which its budget is full again. Each resend adds `INTERVAL` to that time.
 #[derive(Default)]
 pub(crate) struct ResendBudget(Mutex<HashMap<Operation, Instant>>);
 
 impl ResendBudget {
     /// Whether one more resend is allowed.
     pub(crate) fn take(&self, operation: &Operation) -> bool {
-        let mut all = self.0.lock();
+        let mut budgets = self.0.lock();
         let now = Instant::now();
-        let whole_at = all.entry(operation.clone()).or_insert(now);
-        let next = now.max(*whole_at) + INTERVAL;
+        let full_at = budgets.entry(operation.clone()).or_insert(now);
+        let next = now.max(*full_at) + INTERVAL;
         let is_allowed = next <= now + INTERVAL * BURST;
         if is_allowed {
-            *whole_at = next;
+            *full_at = next;
         }
         is_allowed
     }

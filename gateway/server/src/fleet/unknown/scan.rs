@@ -1,4 +1,5 @@
-//! Scans the store for unknown outcomes that no gateway has reported. One gateway does it at a time.
+//! Scans the store for unknown outcomes that no gateway has reported, and adds them to the index of unknown
+//! outcomes. One gateway does it at a time.
 
 use std::time::Duration;
 
@@ -16,11 +17,12 @@ use crate::fleet::resolution;
 use crate::records::metered::MeteredStore;
 use crate::records::unknown_index::{Check, Scan, Snapshot};
 
-/// A scan without a known reason, for what nobody notices: a failover that lost a write of the index.
+/// The seconds between routine scans. They repair what nobody notices, such as a failover that lost a write of
+/// the index.
 const SCAN_EVERY: u64 = 6 * 3600;
-/// The shortest pause, in seconds, while a reason lasts: gateways of an earlier release, or gaps.
+/// The shortest pause between scans, in seconds, while there is a lasting reason (see `has_lasting_reason`).
 const PAUSE_MIN: u64 = 30;
-/// That pause is also this many times as long as the last scan took.
+/// That pause is also at least this many times as long as the last scan took.
 const PAUSE_FACTOR: u64 = 20;
 const PAGE_RECORDS: usize = 200;
 /// How many records are collected before their entries are written.
@@ -33,11 +35,14 @@ pub(super) fn is_needed(index: &Snapshot, fleet: &FleetView) -> bool {
     })
 }
 
+/// Whether a gateway has asked for a scan, or has gone silent, since the last scan began.
 fn has_new_reason(index: &Snapshot, scan: &Scan, fleet: &FleetView) -> bool {
     index.head.scans_wanted != scan.wanted
         || fleet.silent.iter().any(|gateway| !scan.silent.contains(gateway))
 }
 
+/// Whether there is a reason that one scan may not remove: gateways of an earlier release, which report
+/// nothing, or a bucket of the index that lacks entries.
 fn has_lasting_reason(index: &Snapshot, scan: &Scan, fleet: &FleetView) -> bool {
     fleet.has_unlisted || scan.had_unlisted || index.buckets.iter().any(|bucket| bucket.has_gaps)
 }
@@ -86,7 +91,8 @@ async fn scan(
     let fleet = membership.view();
     let gaps = before.buckets.iter().enumerate().filter(|(_, bucket)| bucket.has_gaps);
     let mut gaps: Vec<usize> = gaps.map(|(index, _)| index).collect();
-    // An unfinished scan must not leave a bucket that looks whole.
+    // The first write below clears the flags `has_gaps`. Ask for a scan before that, so that an interrupted
+    // scan is repeated and does not leave a bucket that only looks complete.
     let wanted = before.head.scans_wanted + u64::from(!gaps.is_empty());
     if !gaps.is_empty() {
         write::want_scan(store).await?;
@@ -94,13 +100,13 @@ async fn scan(
     let listed = before.buckets.iter().flat_map(|bucket| &bucket.entries);
     let mut found: Vec<Identity> = listed.map(|entry| entry.identity).collect();
     let keys = membership.all_keys();
-    // The store takes an answer under a lost key for finished, so each one has to be read.
+    // The store sees a record whose sealing key is lost as finished, so all records have to be read.
     let unknown = match sealing::change(before, keys.as_deref()) {
         Some(KeyChange::Removed) => ScanFilter::All,
         Some(KeyChange::Added) | None => ScanFilter::Unknown,
     };
-    // A running record may be one of a dead gateway, so it is checked again when its lease ends. These come
-    // first, so that one whose lease ends between the passes is in the second.
+    // A running record may belong to a dead gateway, so it is checked again when its lease ends. Running
+    // records are listed first, so that one whose lease ends between the two passes is found by the second.
     for filter in [ScanFilter::InFlight, unknown] {
         let mut from = None;
         loop {

@@ -1,20 +1,22 @@
-//! Whether the fleet's sealing keys have changed since the latest scan.
+//! Detects whether the gateways' sealing keys, which encrypt stored responses, have changed since the latest
+//! scan for unknown outcomes.
 //!
-//! Retries of a record under a lost key get *unknown*, so the index lists it. That no key opens a record
-//! can only be told by a gateway that has all keys of the fleet.
+//! If the key of a record is lost, its retries get *unknown*, so the index of unknown outcomes must list it.
+//! Only a gateway that has the keys of all gateways can tell that no key opens a record.
 
 use crate::records::unknown_index::Snapshot;
 
 /// How the fleet's keys differ from those of the latest scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum KeyChange {
-    /// Listed records may open again.
+    /// Keys were only added, so records in the index may be readable again.
     Added,
-    /// Any record may be unknown now.
+    /// A key was removed, so any record may be unknown now.
     Removed,
 }
 
-/// `keys` are those of `Membership::all_keys`.
+/// `keys` is the result of `Membership::all_keys`. Returns `None` if nothing has changed, or if the old or the
+/// new keys are not known.
 pub(super) fn change(index: &Snapshot, keys: Option<&[String]>) -> Option<KeyChange> {
     let before = index.head.scan.as_ref()?.sealing_keys.as_deref()?;
     let keys = keys?;

@@ -1,4 +1,4 @@
-//! Counts the unknown outcomes by operation and reason.
+//! Counts the entries of the index of unknown outcomes by operation and reason, for metrics and the admin API.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -9,7 +9,7 @@ use crate::base::owner::{self, OperationMark};
 use crate::records::unknown_index::Entry;
 use crate::telemetry::metrics::{NO_OPERATION, UnknownGauges};
 
-/// Names the operations of entries.
+/// Finds the name of an entry's operation. The entry itself has only a few bytes that stand for it, its *mark*.
 pub(crate) struct Operations<'a>(HashMap<OperationMark, &'a str>);
 
 impl<'a> Operations<'a> {
@@ -30,7 +30,7 @@ impl<'a> Operations<'a> {
     }
 }
 
-/// Leaves out the operations in shadow mode. Their records hold no retry back, so they need no alert.
+/// Leaves out the operations in shadow mode. Their records block no retry, so they need no alert.
 pub(crate) fn enforced<'e>(
     entries: impl Iterator<Item = &'e Entry>,
     policy: &PolicySet,
@@ -46,7 +46,7 @@ pub(crate) fn enforced<'e>(
     entries.filter(move |entry| is_enforced.get(&entry.operation) != Some(&false))
 }
 
-/// Some entries. Those that cannot be read have no times, and so are only counted.
+/// The summary of a group of entries. Unreadable records have no times, so they are only counted.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Total {
     pub(crate) count: u64,

@@ -1,4 +1,5 @@
-//! Sets the entries of records in the index.
+//! Writes the index of unknown outcomes. To *check* a record means to read it, and then to add, update or
+//! remove its entry. The entries are spread over *buckets*, each of which is one metadata value.
 //!
 //! A writer reads the bucket, then the records, and then replaces the bucket if it is unchanged. So of two
 //! gateways that report one record, the one that read it last wins.
@@ -23,7 +24,7 @@ use crate::records::unknown_index::{BUCKETS, Bucket, Check, Entry, Head};
 pub(super) const BUCKETS_AT_ONCE: usize = 16;
 /// How many records of one bucket are read at a time. Each may have a large answer.
 const READS_AT_ONCE: usize = 8;
-/// No record is kept longer.
+/// The longest lifetime of the index's values. No record is kept longer.
 const KEPT_MAX: Duration = Duration::from_secs(400 * 24 * 3600);
 /// A bucket outlives its last entry by this time.
 const KEPT_EMPTY: Duration = Duration::from_secs(600);
@@ -38,7 +39,7 @@ pub(super) fn bucket_name(bucket: usize) -> String {
     format!("{UNKNOWN_BUCKET_PREFIX}{bucket:02x}")
 }
 
-/// Makes the pending checks that are due at `now`; all of them without it.
+/// Makes the pending checks that are due at `now`, or all of them if `now` is `None`.
 pub(super) async fn due(
     store: &MeteredStore,
     membership: &Membership,
@@ -127,7 +128,8 @@ async fn write_bucket(
         let now = clock::now();
         let mut after = Bucket { has_gaps: before.has_gaps && !is_repaired, ..before.clone() };
         after.apply(&changes, now);
-        // A report is written even if it changes nothing: that stops a writer who has read the record earlier.
+        // Only repeated checks may skip the write. Any other check writes a new version even if no entry
+        // changes, so that a concurrent writer who has read an older state of the record has to start again.
         if after == before && checks.iter().all(|(_, check)| check.is_repeat) {
             return Ok(WrittenBucket { bucket, version: None, next });
         }
@@ -140,7 +142,8 @@ async fn write_bucket(
     }
 }
 
-/// A value of another type under a record's name is a record that cannot be read.
+/// Reads a record. If the store has a value of another type under its name, returns an unreadable record
+/// instead of an error.
 pub(crate) async fn peek(
     store: &MeteredStore,
     identity: &Identity,
@@ -153,6 +156,7 @@ pub(crate) async fn peek(
     }
 }
 
+/// When to check the record again after the check `made`. `None` if there is no need.
 fn next_check(
     made: Check,
     record: Option<&Record>,
