@@ -1,8 +1,8 @@
-//! The gateway server: the request path, authentication, the admin API and reloads. The command line is
-//! in another crate.
+//! The server of the Oncegate idempotency gateway: the request path, authentication, the admin API and reloads.
+//! The command line is in another crate.
 //!
-//! Each folder uses only those before it: `base`, `rules`, `telemetry`, `records`, `fleet`, `exchange`,
-//! `admin`, `app`. A test holds this order.
+//! Each directory uses only those before it: `base`, `rules`, `telemetry`, `records`, `fleet`, `exchange`,
+//! `admin`, `app`. A test checks this order.
 
 mod admin;
 mod app;

@@ -1,5 +1,8 @@
-//! The exported items that take or return the released types of a policy. They convert them to the product's
-//! own, which uses nothing from here.
+//! Keeps the public API of earlier releases of this crate working.
+//!
+//! These items take or return the *released* types of a policy, which the crate `oncegate-policy` still
+//! exports. They convert them to the internal types and call the real implementation. The gateway itself uses
+//! nothing from here.
 
 pub(crate) mod app;
 pub mod epoch;

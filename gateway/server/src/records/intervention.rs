@@ -1,11 +1,12 @@
-//! Notes that tell a late owner what an operator or a probe has done to its record.
+//! Notes that tell a delayed gateway that an operator or a probe has freed or erased its record.
 //!
-//! A gateway that was paused or cut off still writes its ending. By the record alone, it cannot tell a
-//! freed key from one that the store has lost, and it would store an answer that was to be erased. So
-//! whoever frees or erases leaves a note in the store's metadata, named by identity and fence.
+//! The gateway that has reserved a record is its *owner*. An owner that was paused or cut off still writes its
+//! *ending*, the outcome of the request. From the record alone, it cannot tell a freed key from one that the
+//! store has lost, and it would store a response that was to be erased. So whoever frees or erases a record
+//! leaves a note in the store's metadata, named by identity and fence.
 //!
-//! A note is evidence, and its absence is none: without one, an owner restores its record and reports
-//! a loss. An execution that keeps its lease and is stored at the first try reads no note.
+//! A missing note proves nothing: without one, an owner restores its record and reports a loss. An execution
+//! that keeps its lease and is stored at the first try reads no note.
 
 use std::time::Duration;
 
@@ -56,6 +57,7 @@ fn is_recent(record: &Record, now: Timestamp) -> bool {
     now < at.after(NOTE_KEPT)
 }
 
+/// Whether the owner has stored an outcome. An expired lease or an operator's resolution does not count.
 fn has_ending(record: &Record) -> bool {
     match record.state {
         State::Claimed { .. }
@@ -69,7 +71,7 @@ fn has_ending(record: &Record) -> bool {
     }
 }
 
-/// A swap, because that also works in a full store. An earlier note stays.
+/// Writes a note, unless there is one already. It uses compare-and-set, which also works in a full store.
 async fn write(store: &MeteredStore, name: &str, text: &[u8], kept: Duration) -> Result<(), Error> {
     store.swap_memo(name, None, Some(text.to_vec()), kept).await.map(drop)
 }
@@ -110,8 +112,8 @@ pub(crate) fn may_get_answer(record: &Record, now: Timestamp) -> bool {
         || (!has_ending(record) && is_recent(record, now))
 }
 
-/// Read the record again afterwards. An owner writes first and then reads the note, so one of the two
-/// finds the answer.
+/// Notes an erasure. The caller must read the record again afterwards. An owner writes its response first and
+/// then reads the note, so at least one of the two finds the response and erases it.
 pub(crate) async fn note_erasure(
     store: &MeteredStore,
     identity: &Identity,

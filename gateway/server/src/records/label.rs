@@ -1,8 +1,9 @@
-//! Labels: what lets an operator trace a record to its key and its caller.
+//! Labels: details that are stored beside a record, so that an operator can trace it to its key and its caller.
 //!
-//! An identity is a digest of key and caller together, so neither alone finds it. A label has a digest of
-//! each. The store writes it with the reservation. When the record is completed, the digests move into a
-//! line of the answer that is never replayed, which takes less memory than a second value.
+//! A record's identity is a digest of key and caller together, so neither alone finds it. A label has a
+//! separate digest of each. The store writes it with the reservation. When the record is completed, the digests
+//! move into a header line of the stored response that is never replayed. That takes less memory than a second
+//! value.
 
 use std::time::Duration;
 
@@ -55,13 +56,14 @@ pub(crate) struct Label {
     pub(crate) is_forwarded: bool,
     /// For how long the record is kept once its outcome is known. In whole seconds, rounded up.
     pub(crate) retention: Duration,
-    /// Until the outcome is known. Releases up to 0.4.0 ignore it.
+    /// Stored only until the outcome is known. Releases up to 0.4.0 ignore it.
     pub(crate) serial: Option<Serial>,
-    /// If the route takes several kinds of request. Releases up to 0.4.0 ignore it.
+    /// Set only if the route matches several kinds of request, which differ in the method or in the path
+    /// without its ids. Releases up to 0.4.0 ignore it.
     pub(crate) kind: Option<KindDigest>,
-    /// With `keep_key`, until the outcome is known.
+    /// The key itself. Stored only with the route setting `keep_key`, and only until the outcome is known.
     pub(crate) kept: Option<KeptKey>,
-    /// Method and path, for operators: a derived key says nothing. Stored only with `kept`.
+    /// Method and path, for operators, to whom a derived key says nothing. Stored only together with `kept`.
     pub(crate) request: Option<String>,
 }
 
@@ -142,7 +144,8 @@ impl Label {
         Self { serial: None, kept: None, request: None, ..*self }
     }
 
-    /// The stored form of everything but the kept key.
+    /// The stored form of everything but `kept` and `request`: version, flags, the digests of key and caller,
+    /// the retention in seconds, and then the optional serial and kind.
     pub(crate) fn digests(&self) -> Vec<u8> {
         let seconds = u32::try_from(self.retention.as_millis().div_ceil(1000)).unwrap_or(u32::MAX);
         let head = [VERSION, u8::from(self.is_forwarded) | self.serial.map_or(0, |_| HAS_SERIAL)];
@@ -196,8 +199,9 @@ impl Label {
 }
 
 impl KeptKey {
-    /// One line each, with `+` before a value that is present. No part can contain a line break. Empty if
-    /// it is too long to be stored: a probe without the scope or the host might ask the wrong question.
+    /// Key, scope and host, one line each, with `+` before an optional value that is present. No part can
+    /// contain a line break. Empty if it is too long to be stored: a probe without the scope or the host might
+    /// ask the wrong question.
     fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(SECRET_BYTES_USUAL);
         bytes.extend_from_slice(self.key.expose().as_bytes());

@@ -38,7 +38,7 @@ impl<'a> Lock<'a> {
         self.take_from(self.token()).await
     }
 
-    /// After a failure, the lock expires.
+    /// Releases the lock. An error is ignored, because the lock then expires by itself.
     pub(crate) async fn release(&self) {
         drop(self.store.swap_memo(&self.name, self.token(), None, self.held_for).await);
     }

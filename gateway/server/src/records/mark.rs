@@ -1,17 +1,21 @@
-//! The mark of a store that is being copied or has moved. Gateways execute nothing on a marked store.
+//! The *mark*: a metadata value that `oncegate store copy` sets on a store that is being copied or has moved.
+//! Gateways execute nothing on a marked store.
 //!
-//! **A gateway acts on a reservation only if it has found no mark, in a read that began less than
-//! [`LEASE`] before the store's reply arrived, or after it.** So once a mark has been written for that
-//! long, every reservation that is ever acted on is already in the store, and a copy finds it. The same
-//! holds for resolutions and erasures. The usual request costs no command: a background task reads.
+//! **A gateway acts on a reservation only if a read has found no mark, and that read began at most [`LEASE`]
+//! before the store's reply to the reservation arrived, or later.** So once a mark has existed for that long,
+//! every reservation that is ever acted on is already in the store, and a copy finds it. The same holds for
+//! resolutions and erasures. The usual request costs no extra command, because a background task does the
+//! reads.
 //!
 //! Without a recent read, a gateway also reads before it writes, so that it leaves a closed target alone.
-//! A gateway that stalls can still miss a whole move: its reservation lands on the closed target, the last pass
-//! overwrites it, and the next read finds the store open. A mark stays for longer than the lease before a pass
-//! begins, so this needs a gap between two reads. After a gap, the gateway reads its reservation again.
 //!
-//! The mark is stored [`COPIES`] times, and a gateway reads any one of them. So a cluster that has lost
-//! a primary goes on serving the keys of the others.
+//! A gateway that stalls can still miss a whole move: its reservation lands on the closed target, the move's
+//! last pass overwrites it, and the next read finds the store open. A mark stays for longer than the lease
+//! before a pass begins, so this can only happen with a gap between two reads. After such a gap, the gateway
+//! therefore reads its reservation again.
+//!
+//! The mark is stored [`COPIES`] times, and a gateway reads any one of them. So a cluster that has lost a
+//! primary goes on serving the keys of the others.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -63,7 +67,7 @@ pub(crate) enum Stage {
 }
 
 impl Mark {
-    /// A value that cannot be read is still a mark.
+    /// A value that cannot be parsed still counts as a mark, with the stage `Checking`.
     pub(crate) fn parse(text: &[u8]) -> Self {
         serde_json::from_slice(text).unwrap_or_default()
     }
@@ -114,7 +118,7 @@ pub(crate) struct MarkState {
     /// When the latest read after a gap ended, in the same unit.
     unmarked_since: AtomicU64,
     mark: ArcSwapOption<Mark>,
-    /// When the read began that these come from.
+    /// When the read began that set the fields above.
     read_at: Mutex<Instant>,
     /// The copy to read. It changes when a read fails.
     copy: AtomicUsize,
@@ -148,7 +152,8 @@ impl MarkState {
         self.mark.load_full()
     }
 
-    /// Reads the mark with `memo`, and remembers it unless a later read has been faster.
+    /// Reads the mark with `memo`, which fetches a metadata value. Remembers the result, unless a read that
+    /// began later has already finished.
     pub(crate) async fn read<F>(
         &self,
         memo: impl FnOnce(String) -> F,

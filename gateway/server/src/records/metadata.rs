@@ -1,4 +1,5 @@
-//! Changes a metadata value that others write too: read it, and replace it if it is still the same.
+//! Changes a value in the store's metadata that other gateways write too, by compare-and-set: read it, replace
+//! it if it is still the same, and otherwise try again.
 
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use super::metered::MeteredStore;
 
 /// The limit of attempts, while others keep replacing the value.
 const ATTEMPTS_MAX: u32 = 12;
-/// The longest pause between two of them.
+/// The upper bound of the random pause between two attempts.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(2), Duration::from_millis(128));
 
 /// A metadata value. `None` if it is not in the store.

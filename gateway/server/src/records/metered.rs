@@ -1,8 +1,9 @@
-//! The store as the gateway uses it: times every command, counts every failure, and reports changes
-//! of records to the index of unknown outcomes. It also obeys the [mark](crate::records::mark) of a move.
+//! The store as the gateway uses it. This wrapper times every command, counts every failure, and reports
+//! changes of records to the index of unknown outcomes. It also refuses new work on a store that has a
+//! [mark](crate::records::mark), which means that the store is being copied or has moved.
 //!
-//! This wrapper does not implement [`Store`]: that would box each future a second time. It therefore
-//! inherits no default method, and a command that is missing here cannot be called at all.
+//! The wrapper does not implement [`Store`]: that would box each future a second time. It therefore inherits no
+//! default method, and a command that is missing here cannot be called at all.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -33,7 +34,8 @@ pub(crate) struct MeteredStore {
     failures: Counter,
 }
 
-/// Defines the list of all commands, and a timed method for each but the events, which come first.
+/// Defines the list of all commands. Those before the `;` are the *events*, which change a record, and have
+/// hand-written methods below. Each command after it gets a generated method that only times the call.
 macro_rules! commands {
     ($($event:ident),*; $($name:ident),*) => {
         const COMMANDS: [&str; [$(stringify!($event),)* $(stringify!($name)),*].len()] =
@@ -60,7 +62,7 @@ commands! {
     label, peek, scan, list, watch, publish, subscribe, note, noted, memo, put_memo, swap_memo, sign
 }
 
-/// The events. See the methods of [`Store`].
+/// The commands that change a record. See the methods of [`Store`].
 impl MeteredStore {
     /// Without a label, as an earlier release reserves.
     #[cfg(test)]
@@ -168,7 +170,9 @@ impl MeteredStore {
         self.unless_marked(Command::erase, erasing).await
     }
 
-    /// After a failure, the record may stay reserved until its lease ends.
+    /// Reports a command's result to the index of unknown outcomes, and passes it on. `is_about_unknown` is set
+    /// if the command stores or resolves an unknown outcome. A failed command counts too, because the record
+    /// may then stay reserved until its lease ends, and become unknown.
     fn reported<T>(
         &self,
         id: &Identity,
@@ -189,7 +193,7 @@ impl MeteredStore {
         self.mark.read(|name| async move { self.memo(&name).await }).await
     }
 
-    /// Succeeds if every write that the store has confirmed so far is carried along by a move.
+    /// Succeeds if the store has no mark. A later move then copies every write that the store has confirmed so far.
     pub(crate) async fn confirm(&self) -> Result<(), Error> {
         if self.mark.is_unmarked() {
             return Ok(());
@@ -229,7 +233,7 @@ impl MeteredStore {
         }
         Box::pin(self.read_mark()).await.map_err(|error| {
             self.errors.of([COMMANDS[write as usize], error.code()]).inc();
-            // `Corrupt` would be taken for the state of the record.
+            // Callers would mistake `Corrupt` for the state of the record, rather than that of the mark.
             let kind = Some(error.kind()).filter(|kind| *kind != ErrorKind::Corrupt);
             Error::new(
                 kind.unwrap_or(ErrorKind::Unavailable),
@@ -239,7 +243,8 @@ impl MeteredStore {
         })
     }
 
-    /// Lets a reservation on a marked store pass only if its record answers it.
+    /// Refuses a reservation on a marked store, unless the key already has a record that leads to a replay or a
+    /// refusal, so that nothing is executed.
     async fn admit(&self, id: &Identity, on_unknown: OnUnknown) -> Result<(), Error> {
         let Some(mark) = self.mark_before(Command::reserve).await? else { return Ok(()) };
         let record = if mark.is_current() { self.peek(id).await.ok().flatten() } else { None };
@@ -251,7 +256,8 @@ impl MeteredStore {
         if is_answered { Ok(()) } else { Err(mark.refusal(Certainty::NotApplied)) }
     }
 
-    /// Reports a change as done only if a move carries it along.
+    /// Runs `change` unless the store has a mark. If a mark appears meanwhile, a move may miss the change, so
+    /// the result is then an error with `MaybeApplied`.
     async fn unless_marked<T>(
         &self,
         command: Command,

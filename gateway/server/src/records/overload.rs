@@ -1,9 +1,13 @@
-//! Limits for all guarded requests together. A request over a limit is refused before its reservation,
-//! and may be retried with the same key.
+//! Limits on concurrency and memory for all guarded requests together. A request over a limit is refused before
+//! its reservation, and may be retried with the same key.
 //!
-//! The size of an answer is known only when its operation has run. So with `overload.memory`, a large answer
-//! stays in its upstream connection until there is room for it, and no new operation starts meanwhile.
-//! Only while the gateway itself causes that wait, by parsing answers, may a few operations overtake.
+//! Request bodies and responses (*answers*) each have a memory *budget*. A `Charge` holds some bytes of a
+//! budget until it is dropped.
+//!
+//! The size of a response is known only when its operation has run. So with `overload.memory`, a large response
+//! stays in its upstream connection until there is room for it, and no new operation starts meanwhile. The
+//! exception is a wait that the gateway causes itself, by parsing responses: a few new operations may then
+//! *overtake* the waiting responses.
 
 mod budget;
 mod readers;
@@ -26,12 +30,13 @@ pub(crate) use self::scopes::{ScopeDigest, scope_digest};
 
 /// An answer of up to this size never waits for memory. `overload.max_running` bounds these.
 const SMALL_BYTES: usize = 16 << 10;
-/// How long a larger one waits. Servers commonly close a connection that has taken nothing for a minute.
+/// How long a larger answer waits for memory. Servers commonly close a connection from which nothing was read
+/// for a minute.
 const ROOM_TIMEOUT: Duration = Duration::from_secs(30);
-/// The bytes of answers that are with the store at a time. Encoding, sealing and sending copy each about
-/// six times. The limit also keeps a slow store from timing out on all of them together.
+/// The most bytes of answers that are being written to the store at a time. Encoding, sealing and sending copy
+/// each about six times. The limit also keeps a slow store from timing out on all of them together.
 const WRITING_BYTES: usize = 4 << 20;
-/// Operations at a time that overtake waiting answers. Each may add its own answer to those.
+/// How many operations at a time may overtake answers that wait for memory. Each may add its own answer to those.
 const OVERTAKING_MAX: usize = 16;
 
 /// The permit to execute one operation.
@@ -55,11 +60,11 @@ pub(crate) struct Overload {
     /// Whether `overload.memory` is set.
     has_one_budget: bool,
     writing: Arc<Semaphore>,
-    /// For keys and fingerprints.
+    /// Memory for parsing request bodies, to compute keys and fingerprints.
     pub(crate) request_readers: Readers,
-    /// For answers and protocol plugins, which must not wait behind new requests.
+    /// Memory for parsing answers and for protocol plugins, which must not wait behind new requests.
     pub(crate) answer_readers: Readers,
-    /// For the content of compressed answers, which is held while it waits for `answer_readers`.
+    /// Memory for the content of compressed answers, which is held while it waits for `answer_readers`.
     pub(crate) answer_contents: Readers,
     /// What a recording may keep until it ends.
     pub(crate) recording_bytes: usize,
@@ -111,7 +116,8 @@ impl Overload {
     fn slot_at_once(&self) -> Option<ExecutionSlot> {
         let overtaking = match self.answers.has_waiter() || self.is_exceeded() {
             false => None,
-            // Slow clients or a slow store hold the memory, perhaps until a new answer could not be stored.
+            // No answer is being parsed, so slow clients or a slow store hold the memory. They may hold it for
+            // so long that a new answer could not be stored.
             true if !self.answer_readers.is_busy() => return None,
             true => Some(Arc::clone(&self.overtaking).try_acquire_owned().ok()?),
         };
@@ -124,7 +130,8 @@ impl Overload {
         excess > 0 && excess > self.parsing_bytes()
     }
 
-    /// What readers hold of the budget. It is soon free again, so it delays large answers, but refuses no request.
+    /// The bytes of the budget that are in use for parsing. They are soon free again, so they delay large
+    /// answers, but cause no request to be refused.
     fn parsing_bytes(&self) -> usize {
         self.request_readers.taken() + self.answer_readers.taken() + self.answer_contents.taken()
     }
@@ -174,7 +181,7 @@ impl Overload {
         charge.try_set_with_reserve(2 * bytes).then_some(charge)
     }
 
-    /// Waits for that memory. `None` after [`ROOM_TIMEOUT`].
+    /// Waits for the memory that `room_at_once` describes. `None` after [`ROOM_TIMEOUT`].
     pub(crate) async fn room_for(&self, bytes: usize) -> Option<Charge> {
         timeout(ROOM_TIMEOUT, self.answers.wait_for(2 * bytes)).await.ok()
     }

@@ -1,8 +1,9 @@
-//! Who has resolved a key, for operators who look at it later. No decision reads this.
+//! Remembers who has resolved the unknown outcome of a key, for operators who look at it later. No decision
+//! reads this.
 //!
-//! A record has no room for a name, and a freed key has no record. So the latest resolutions stand in the
-//! store's metadata, one JSON line each, in a fixed number of values. A value for each key would have no
-//! bound, and a move copies values one by one. The audit log is the complete list.
+//! A record has no room for a name, and a freed key has no record. So the latest resolutions are kept in the
+//! store's metadata, one JSON line each, in a fixed number of values (*buckets*). One value for each key would
+//! have no bound, and `oncegate store copy` copies values one by one. The audit log is the complete list.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,7 +20,7 @@ use super::metered::MeteredStore;
 /// How long a resolution is shown.
 const KEPT: Duration = Duration::from_secs(30 * 24 * 3600);
 const BUCKETS: u8 = 64;
-/// The oldest lines give way. All buckets together hold about 10,000 resolutions.
+/// Beyond this, a bucket drops its oldest lines. All buckets together hold about 10,000 resolutions.
 const BUCKET_LINES_MAX: usize = 160;
 
 /// One resolution. The operator's note is left out, because metadata is not sealed.
@@ -31,7 +32,7 @@ pub(crate) struct Resolved {
     pub(crate) by: String,
     /// In microseconds since 1970.
     pub(crate) at: u64,
-    /// Of the record that was resolved. An unreadable one has none.
+    /// The fence of the record that was resolved. An unreadable record has none.
     pub(crate) fence: Option<u64>,
 }
 
@@ -40,9 +41,9 @@ fn bucket_of(identity: &Identity) -> String {
 }
 
 /// Call it after the store has confirmed the resolutions. A failure is counted, and loses only the names.
-pub(crate) async fn remember(store: &MeteredStore, all: Vec<(Identity, Resolved)>) {
+pub(crate) async fn remember(store: &MeteredStore, resolutions: Vec<(Identity, Resolved)>) {
     let mut added = BTreeMap::<String, Vec<String>>::new();
-    for (identity, resolved) in &all {
+    for (identity, resolved) in &resolutions {
         added.entry(bucket_of(identity)).or_default().push(line_of(identity, resolved));
     }
     let mut updates = Vec::new();

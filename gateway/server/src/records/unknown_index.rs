@@ -1,5 +1,5 @@
-//! The stored form of the index of unknown outcomes, and this gateway's copy of it. [`crate::fleet::unknown`]
-//! explains how it is kept true.
+//! The index of unknown outcomes, which lets operators list them without a scan of the store. This file has its
+//! stored form and this gateway's copy of it. [`crate::fleet::unknown`] explains how it is kept correct.
 //!
 //! The entries are in [`BUCKETS`] metadata values, by the first byte of the identity. One more value, the
 //! [`Head`], has a version for each, so that a reader fetches only those that have changed.
@@ -53,7 +53,7 @@ impl UnknownIndex {
     /// Reports any other change of a record. This is on the path of every request, and takes no lock
     /// while the copy is current and no record is pending.
     pub(crate) fn changed(&self, identity: &Identity) {
-        // Asked first, because the copy may be replaced in between.
+        // Read this before the copy. Otherwise an old copy could be searched, then replaced, and count as current.
         let is_current = self.deferred.is_copy_current();
         if self.copy.load().contains(identity) || self.pending.contains(identity) {
             self.may_be_unknown(identity);
@@ -62,7 +62,8 @@ impl UnknownIndex {
         }
     }
 
-    /// The copy has what the index had at `began`. Reports the changes that have waited for that.
+    /// Call this after a read of the index that began at `began`. Reports the deferred changes, which have
+    /// waited for a current copy.
     pub(crate) fn was_read(&self, began: Instant) {
         let changed = self.deferred.take_after_read(began);
         let copy = self.copy.load();
@@ -88,8 +89,11 @@ pub(crate) struct Head {
 pub(crate) struct Scan {
     /// In seconds since 1970.
     pub(crate) ended: u64,
+    /// How long the scan took.
     pub(crate) seconds: u64,
+    /// The value of `Head::scans_wanted` that this scan has satisfied.
     pub(crate) wanted: u64,
+    /// The tokens of the gateways that had gone silent.
     pub(crate) silent: Vec<String>,
     pub(crate) had_unlisted: bool,
     /// The ids of the fleet's sealing keys. Release 0.3.0 drops them when it writes the head.

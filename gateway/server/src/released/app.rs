@@ -1,4 +1,5 @@
-//! Starts a gateway, or opens its store, from released settings.
+//! Public API that is kept from earlier releases: starts a gateway, or opens its store. Each function converts
+//! the exported settings types to the internal ones, and calls `crate::app`.
 
 use oncegate_policy::{LoadedConfig, Settings, settings};
 use oncegate_rules::review;

@@ -1,4 +1,7 @@
-//! Key epochs. An epoch is everything that decides a request's identity and fingerprint.
+//! Public API that is kept from earlier releases: compares policies by their *epochs*.
+//!
+//! A route's epoch is all settings that decide a request's identity and fingerprint. If it changes, a retry may
+//! no longer find its record. The logic is in the crate `oncegate-rules`; this file only converts types.
 
 use std::time::SystemTime;
 

@@ -1,4 +1,5 @@
-//! Explains how a request's key is derived, using the code that serves requests.
+//! Public API that is kept from earlier releases: explains how a request's key is derived, using the code that
+//! serves requests. It wraps `exchange::explain`.
 
 use std::sync::Arc;
 

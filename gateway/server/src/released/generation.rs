@@ -1,4 +1,5 @@
-//! A generation, with the released policy that it was built from.
+//! Public API that is kept from earlier releases: a *generation* is one validated set of policies with its
+//! plugins. This type wraps the internal generation (`own`), and keeps the policy in its exported form.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

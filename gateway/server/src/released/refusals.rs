@@ -1,4 +1,5 @@
-//! The refusals that a guarded route can give, as its clients get them.
+//! Public API that is kept from earlier releases: lists the error responses that a guarded route can give, as
+//! its clients get them. It wraps `base::refusals`.
 
 use oncegate_policy::{Route, Settings};
 

@@ -1,4 +1,5 @@
-//! Counts bytes in memory against a limit.
+//! A memory budget: counts the bytes of request bodies or responses against a limit. Each user holds a
+//! `Charge`, which returns its bytes to the budget when it is dropped.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -11,7 +12,7 @@ pub(super) struct Budget {
     taken: AtomicUsize,
     /// Held by the first of those who wait for room. The others wait for it, in order.
     first_waiter: Mutex<()>,
-    /// Whether the first one has found no room.
+    /// Whether the first waiter has found no room, and sleeps until a refund.
     has_waiter: AtomicBool,
     refunded: Notify,
 }
@@ -58,6 +59,7 @@ impl Budget {
     }
 }
 
+/// Keeps `has_waiter` set while it lives. It also clears the flag if the waiting future is cancelled.
 struct Waiter<'a>(&'a Budget);
 
 impl<'a> Waiter<'a> {
@@ -117,7 +119,8 @@ impl Charge {
         if bytes == before {
             return;
         }
-        // In this order a waiter either sees the refund, or is seen here.
+        // Adding the wrapped difference also subtracts. The count changes before `has_waiter` is read, so a
+        // waiter either sees the refund, or is seen here and woken.
         self.budget.taken.fetch_add(bytes.wrapping_sub(before), Ordering::SeqCst);
         if bytes < before && self.budget.has_waiter() {
             self.budget.refunded.notify_one();

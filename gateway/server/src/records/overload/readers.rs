@@ -1,7 +1,8 @@
-//! Bounds the memory for parsing large bodies, however many processors could do that at once.
+//! Bounds the memory for parsing large bodies, however many cores could do that at once. A *reader* is code
+//! that parses a body. A group of readers may use a fixed *share* of a memory budget.
 //!
-//! It comes from the budget for answers. The budget for request bodies may be full of the very bodies that
-//! wait here.
+//! The shares come from the budget for responses, because the budget for request bodies may be full of the very
+//! bodies that wait here.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,16 +14,17 @@ use tokio::time::Instant;
 
 use super::budget::{Budget, Charge};
 
-/// What is built from a body in its worst shape, as a multiple of its content. `make bench` measures it.
+/// The most memory that parsing needs for each byte of content. `make bench` measures it.
 const BYTES_PER_BYTE: usize = 7;
-/// A body with no more content never waits for a large one. The number of threads bounds these.
+/// A body with at most this much content never waits for a large one. The number of threads bounds how many of
+/// them are parsed at once.
 const UNCOUNTED_BYTES_MAX: usize = 256 << 10;
 /// A semaphore hands out at most 2^32 permits at once.
 const SHARE_BYTES_MAX: usize = 1 << 30;
 /// Readers still count as busy for this long after a body, while the next one arrives.
 pub(super) const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// Memory of a share. Dropping it gives that back.
+/// Memory that is reserved for parsing one body. Dropping it returns the memory to the share.
 pub(crate) struct Room<'a> {
     readers: &'a Readers,
     _charge: Charge,

@@ -1,5 +1,5 @@
-//! Limits the keys of each scope, so that one tenant cannot fill the store. Each gateway counts its own
-//! keys, so a scope within its limits costs no store command.
+//! Limits the new keys per second and the live records of each scope (caller), so that one tenant cannot fill
+//! the store. Each gateway counts its own keys, so a scope within its limits costs no store command.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -22,7 +22,7 @@ pub(crate) fn scope_digest(framed: &[u8], narrowed: &Entries) -> ScopeDigest {
 
 /// Further scopes are not counted, and so not limited. A client can invent any number of scopes.
 const SCOPES_MAX: usize = 100_000;
-/// After a pause, the keys of this much time may come at once.
+/// After a pause, a scope may use at once as many keys as its rate allows in this time.
 const BURST: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
@@ -59,18 +59,18 @@ impl Scopes {
         if self.interval.is_none() && self.live.is_none() {
             return Ok(());
         }
-        let mut all = self.used.lock();
-        let Some(used) = all.get_mut(scope) else { return Ok(()) };
+        let mut usages = self.used.lock();
+        let Some(usage) = usages.get_mut(scope) else { return Ok(()) };
         let interval = self.interval.unwrap_or_default();
         let now = Instant::now();
-        let early =
-            (used.paid_until + interval).saturating_duration_since(now + BURST.max(interval));
-        if !early.is_zero() {
-            return Err(early);
+        let too_early_by =
+            (usage.paid_until + interval).saturating_duration_since(now + BURST.max(interval));
+        if !too_early_by.is_zero() {
+            return Err(too_early_by);
         }
-        used.forget(self.second(now));
-        match used.records.first_key_value() {
-            Some((ends, _)) if self.live.is_some_and(|live| used.count() >= live) => {
+        usage.forget(self.second(now));
+        match usage.records.first_key_value() {
+            Some((ends, _)) if self.live.is_some_and(|live| usage.count() >= live) => {
                 Err(Duration::from_secs(ends - self.second(now)))
             }
             Some(_) | None => Ok(()),
@@ -96,19 +96,19 @@ impl Scopes {
     }
 
     fn with(&self, scope: &ScopeDigest, now: Instant, change: impl FnOnce(&mut ScopeUsage)) {
-        let mut all = self.used.lock();
-        if all.len() >= SCOPES_MAX && !all.contains_key(scope) {
+        let mut usages = self.used.lock();
+        if usages.len() >= SCOPES_MAX && !usages.contains_key(scope) {
             let second = self.second(now);
-            all.retain(|_, used| {
+            usages.retain(|_, used| {
                 used.forget(second);
                 used.paid_until > now || !used.records.is_empty()
             });
-            if all.len() >= SCOPES_MAX {
+            if usages.len() >= SCOPES_MAX {
                 return;
             }
         }
         let unused = || ScopeUsage { paid_until: now, records: BTreeMap::new() };
-        change(all.entry(*scope).or_insert_with(unused));
+        change(usages.entry(*scope).or_insert_with(unused));
     }
 
     fn second(&self, at: Instant) -> u64 {

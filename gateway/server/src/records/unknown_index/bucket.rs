@@ -1,5 +1,8 @@
-//! One metadata value of the index: a header, then entries of a fixed size in the order of their
-//! identities. It has no key, no label and no answer.
+//! A *bucket* is one of the metadata values that make up the index of unknown outcomes. It contains no key,
+//! label or response.
+//!
+//! Its header has six bytes: the format, the flag `has_gaps` and a version. Entries of a fixed size follow, in
+//! the order of their identities.
 
 use std::collections::BTreeMap;
 
@@ -10,6 +13,7 @@ use crate::base::owner::{self, OperationMark};
 /// With 256 buckets, the index holds about a million entries. Beyond that it is incomplete.
 const ENTRIES_MAX: usize = 4096;
 const FORMAT: u8 = 1;
+/// Identity (32), operation (4), reason (1), fence (8), `since` (8) and `expires_at` (8).
 const ENTRY_BYTES: usize = 61;
 
 /// One record with an unknown outcome.

@@ -1,7 +1,8 @@
-//! Changes of records that wait for a current copy of the index.
+//! Remembers which records this gateway has changed while its copy of the index of unknown outcomes was stale.
 //!
-//! A gateway reports a change only if its copy has an entry for the record. After a pause or an outage,
-//! the copy lacks the entries that others have made meanwhile, and those would stay for good.
+//! A gateway reports an ordinary change only if its copy has an entry for the record. After a pause or an
+//! outage, the copy lacks the entries that other gateways have added meanwhile, and those would never be
+//! removed. So such changes are *deferred*, and compared with the next current copy.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -43,7 +44,8 @@ impl Deferred {
         changed.contains(&identity)
     }
 
-    /// Notes a read that began at `began`. Returns the changes that its copy can judge.
+    /// Notes a read of the index that began at `began`. If that makes the copy current, takes and returns the
+    /// deferred changes.
     pub(super) fn take_after_read(&self, began: Instant) -> HashSet<Identity> {
         self.read_at.store(Some(Arc::new(began)));
         let mut changed = self.lock();

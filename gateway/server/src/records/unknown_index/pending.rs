@@ -1,4 +1,5 @@
-//! The records whose entries in the index this gateway has to check, and when.
+//! This gateway's queue of *checks*. A check reads a record, and updates its entry in the index of unknown
+//! outcomes. `fleet::unknown::write` makes the checks that are due.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -29,7 +30,7 @@ pub(crate) struct Pending {
     checks: Mutex<HashMap<Identity, Check>>,
     /// Lets the usual request pass without the lock.
     has_any: AtomicBool,
-    /// Whether a record found no room.
+    /// Whether a check was dropped because the queue was full.
     pub(crate) has_overflowed: AtomicBool,
     /// Notified when a check is due at once.
     pub(crate) due: Notify,
@@ -47,9 +48,9 @@ impl Pending {
             self.has_overflowed.fetch_or(!check.is_repeat, Ordering::Relaxed);
             return;
         }
-        let kept = checks.entry(identity).or_insert(check);
-        if check.at < kept.at {
-            *kept = check;
+        let queued = checks.entry(identity).or_insert(check);
+        if check.at < queued.at {
+            *queued = check;
         }
         self.has_any.store(true, Ordering::Relaxed);
         if check.at.is_none() {
@@ -61,8 +62,9 @@ impl Pending {
         self.has_any.load(Ordering::Relaxed) && self.lock().contains_key(identity)
     }
 
-    /// The checks that are due at `now`; all of them without it. They stay pending, postponed to `retry_at`,
-    /// until [`Pending::finish`]. So a change during the check is noticed, and a cancelled check is repeated.
+    /// Returns the checks that are due at `now`, or all of them if `now` is `None`. They stay pending,
+    /// postponed to `retry_at`, until [`Pending::finish`]. So a change during the check is noticed, and a
+    /// cancelled check is repeated.
     pub(crate) fn start(&self, now: Option<Instant>, retry_at: Instant) -> Vec<(Identity, Check)> {
         let mut checks = self.lock();
         let due = checks.iter_mut().filter(|(_, check)| now.is_none() || check.at <= now);
