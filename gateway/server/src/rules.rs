@@ -1,5 +1,8 @@
-//! The policies and plugins that serve, and how one set of them replaces another. The crate `oncegate-rules` judges what
-//! that means for existing keys. Nothing here uses the store or the metrics.
+//! Loads policies with their plugins and authenticators into a *generation*, and replaces one generation with
+//! another at a hot reload.
+//!
+//! The crate `oncegate-rules` decides what such a change means for existing keys. Nothing here uses the store
+//! or the metrics.
 
 pub(crate) mod auth;
 pub mod carry_over;

@@ -1,8 +1,11 @@
-//! Authentication of callers.
+//! Authenticates callers by a JWT, an API key, a client certificate, or a call to another service.
 //!
-//! A guarded request is authenticated before its body is read. So a revoked credential never gets a
-//! stored answer, and an unknown caller costs no store command. If a credential cannot be checked, a
-//! request with a key is refused.
+//! A guarded request is authenticated before its body is read. So a revoked credential never gets a stored
+//! response, and an unknown caller costs no store command. If a credential cannot be checked, a request with a
+//! key is refused.
+//!
+//! The user that is found is the *principal*. On a route with `scope_fallback`, a credential in which no user
+//! is found (*nobody's*) is not refused, but itself counts as the caller: see `identification`.
 
 mod api_keys;
 pub(crate) mod challenge;
@@ -38,10 +41,10 @@ use self::tenant::IgnoredClaim;
 pub(crate) use self::tenant::Tenant;
 use crate::base::problem::Problem;
 
-/// After so many credentials in a row without a user, an authenticator is in the list of current problems.
+/// After this many credentials in a row without a user, `oncegate status` lists the authenticator as a problem.
 const NOBODIES_REPORTED: u32 = 20;
 
-/// Whom an authenticator has found.
+/// The user and the tenant that an authenticator has found.
 #[derive(Clone, Debug)]
 pub(crate) struct Authenticated {
     pub(crate) principal: String,
@@ -179,11 +182,13 @@ impl Authenticator {
             let why = "The request has no credential.";
             return Err(nobody(Problem::Unauthenticated { why, challenges: Vec::new() }));
         }
-        let alone = |principal| (principal, Value::Null);
+        let without_document = |principal| (principal, Value::Null);
         let found = match &self.check {
             CallerCheck::Jwt(tokens) => tokens.identify(&parts.headers, client).await,
-            CallerCheck::ApiKey(keys) => keys.principal(&parts.headers).map(alone).map_err(nobody),
-            CallerCheck::ClientCertificate => subject(parts).map(alone).map_err(nobody),
+            CallerCheck::ApiKey(keys) => {
+                keys.principal(&parts.headers).map(without_document).map_err(nobody)
+            }
+            CallerCheck::ClientCertificate => subject(parts).map(without_document).map_err(nobody),
             CallerCheck::Forward(rule) => {
                 let found =
                     identification::ask(rule, parts, client.map(Arc::as_ref), fallback).await;
@@ -224,7 +229,8 @@ impl Authenticator {
         }
     }
 
-    /// Whether a user's credential can become nobody's. A token that names the issuer never does.
+    /// Whether a credential that identified a user can later count as nobody's, as a revoked API key does. A
+    /// JWT that names the issuer never does: it is refused instead.
     pub(crate) fn can_forget_a_user(&self) -> bool {
         match self.check {
             CallerCheck::ApiKey(_) | CallerCheck::Forward(_) => true,
@@ -244,7 +250,8 @@ impl Authenticator {
         self.failing.fails_alone(credential, Instant::now())
     }
 
-    /// A refused credential shows nothing, because a service can refuse one without its database.
+    /// Notes whether the service has worked for this request's credential. A refusal counts as neither, because
+    /// a service can refuse a credential while its database is down.
     fn note_result(
         &self,
         rule: &definitions::ForwardAuth,

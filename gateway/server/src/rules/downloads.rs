@@ -1,7 +1,7 @@
-//! Downloads the plugins that a policy names by an address, before its generation is built.
+//! Downloads the WebAssembly plugins that a policy names by an address, before the policy is loaded.
 //!
-//! From then on such a plugin is like one from a file: its epoch has the digest of the component, not
-//! its address.
+//! From then on such a plugin is like one from a file. Changes of key settings are detected by the digest of
+//! the component, not by its address.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -31,7 +31,7 @@ pub(crate) struct DownloadFailure {
 }
 
 impl Downloads {
-    /// Needs no server for what the cache or `earlier` has.
+    /// Downloads the policy's plugins. No server is contacted for those that the cache or `earlier` has.
     pub(crate) async fn get(
         loaded: &LoadedConfig,
         earlier: &Self,
@@ -86,7 +86,7 @@ impl From<DownloadFailure> for anyhow::Error {
     }
 }
 
-/// The error is a rule for a [`Problem`], and whether it is temporary.
+/// The error has the message for a [`Problem`], and whether the failure is temporary.
 type DownloadResult = Result<(Address, Download), (String, bool)>;
 
 /// Boxed, because the compiler cannot prove that a stream of borrowing futures is `Send` across an

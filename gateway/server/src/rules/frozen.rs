@@ -1,4 +1,7 @@
-//! Loads the earlier versions of built-in plugins that have changed since, to find their records.
+//! Loads *frozen* plugins: the built-in plugins as releases 0.1, 0.2 and 0.3 shipped them.
+//!
+//! Some built-in plugins have changed since, and derive another key from the same request. The gateway also
+//! runs the frozen version, so that a retry still finds the record that an earlier release made.
 
 use std::sync::Arc;
 
@@ -37,7 +40,7 @@ async fn load_one(
     mut config: Map<String, Value>,
 ) -> Result<Option<Arc<Plugin>>, LoadError> {
     let Some(frozen) = frozen else { return Ok(None) };
-    // Settings that were added to the policy after the upgrade.
+    // Leave out the settings that the frozen version does not know. They were added after the upgrade.
     config.retain(|setting, _| frozen.settings.contains(&setting.as_str()));
     let source = PluginSource {
         name: spec.name.clone(),

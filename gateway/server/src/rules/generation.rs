@@ -44,7 +44,7 @@ pub struct Generation {
     pub(crate) policy: PolicySet,
     /// Which requests the policy guards.
     pub(crate) coverage: Coverage,
-    /// The namespace, and the marks of the secrets.
+    /// The namespace, and short digests (*marks*) of the secrets, by which a changed secret is detected.
     pub(crate) key_settings: KeySettings,
     /// Secret for fingerprints and derived keys, if one is configured.
     pub(crate) fingerprint_secret: Option<Vec<u8>>,
@@ -177,7 +177,7 @@ impl Generation {
         })
     }
 
-    /// The policy as the judge of changes reads it.
+    /// The policy in the form in which `oncegate-rules` checks whether a change is safe.
     pub fn rules(&self) -> Policy<'_> {
         Policy {
             set: &self.policy,
@@ -187,12 +187,13 @@ impl Generation {
         }
     }
 
-    /// The epoch of a route, or `None` if it is not guarded.
+    /// The epoch of a route: all settings that decide its identities and fingerprints. `None` if it is not guarded.
     pub fn epoch_of(&self, route: &Route) -> Option<Epoch> {
         Rule::of_route(self.rules(), route, Form::Status).as_ref().map(Epoch::of)
     }
 
-    /// What a gateway that serves it knows about earlier policies. `stored` is `None` if the store cannot be read.
+    /// What a gateway that serves this generation knows about earlier policies. `stored` has those from the
+    /// store, and is `None` if the store cannot be read.
     pub(crate) fn key_history(&self, stored: Option<Vec<(Usage, RuleSet)>>) -> KeyHistory {
         KeyHistory::of_gateway(self.rules(), stored, |auth| self.new_auths.has_never_worked(auth))
     }
@@ -223,7 +224,7 @@ impl Generation {
         self.verifier_among(&guard.plugins)
     }
 
-    /// The same for the plugins of any rule.
+    /// As `verifier`, for any list of plugins, such as that of an overlap.
     pub(crate) fn verifier_among(&self, plugins: &[String]) -> Option<(&String, &Arc<Verifier>)> {
         plugins.iter().find_map(|name| self.verifiers.get_key_value(name))
     }
@@ -242,6 +243,7 @@ impl Generation {
         self.plugin(name).map_or_else(|| error.to_string(), |plugin| failure_text(plugin, error))
     }
 
+    /// A built-in plugin as release 0.1 had it, if it has changed since. The next two are for 0.2 and 0.3.
     pub(crate) fn frozen_plugin(&self, name: &str) -> Option<&Arc<Plugin>> {
         self.frozen_plugins.get(name)?.of_0_1.as_ref()
     }
@@ -260,11 +262,13 @@ impl Generation {
     }
 }
 
+/// The mark of `secrets.fingerprint`. It is empty if there is no such secret.
 fn own_mark(secret: Option<&[u8]>) -> String {
     secret.map_or_else(String::new, |secret| format!("fingerprint {}", secret_mark(secret)))
 }
 
-/// Separate from policy validation, because a reload keeps the secrets of the start.
+/// Loads the verifiers of webhook signatures. This is separate from policy validation, because a reload keeps
+/// the secrets that were read at startup.
 fn load_verifiers(
     loaded: &LoadedConfig,
     problems: &mut Vec<Problem>,

@@ -1,5 +1,8 @@
-//! Watches the authenticators that a reload has introduced. If one could not check a single credential, as with a
-//! mistyped issuer, it has made no record. Its correction then needs no further overlap.
+//! Tracks whether the authenticators that a reload has introduced have ever worked.
+//!
+//! Changing an authenticator can change who the callers are, so it usually needs an *overlap*: a period in
+//! which records are also looked up under the old settings. But one that could not check a single credential,
+//! as with a mistyped issuer, has made no record. Correcting it then needs no further overlap.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -9,7 +12,8 @@ use oncegate_policy::routes::PolicySet;
 
 use crate::base::problem::Problem;
 
-/// By name. The authenticators of a start are not listed: they may have worked before it.
+/// The results of each new authenticator, by its name. Those that were loaded at startup are not listed,
+/// because they may have worked before it.
 #[derive(Default)]
 pub(crate) struct NewAuths(HashMap<String, Arc<Results>>);
 
@@ -20,12 +24,14 @@ struct Results {
 }
 
 impl NewAuths {
-    /// The list after a reload from `before`, whose list this is, to `after`.
+    /// The list after a reload from the policy `before` to `after`. `self` is the list of `before`.
     pub(crate) fn after_reload(&self, before: &PolicySet, after: &PolicySet) -> Self {
         let watched = after.auths.values().filter_map(|auth| {
             let principal = auth.proof.principal();
             let mut same =
                 before.auths.values().filter(|other| other.proof.principal() == principal);
+            // Without a predecessor that finds the same principals, it is new. With one, it inherits that one's
+            // results, if there are any. With several, it is not tracked.
             let results = match (same.next(), same.next()) {
                 (None, _) => Arc::default(),
                 (Some(earlier), None) => Arc::clone(self.0.get(&earlier.name)?),
@@ -36,6 +42,7 @@ impl NewAuths {
         Self(watched.collect())
     }
 
+    /// Notes the result of one authentication. A refused credential counts neither as a success nor as an outage.
     pub(crate) fn note(&self, name: &str, error: Option<&Problem>) {
         let Some(results) = self.0.get(name) else { return };
         let flag = match error {

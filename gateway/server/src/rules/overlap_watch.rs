@@ -1,5 +1,8 @@
-//! What the gateway has found out about the overlaps of a generation: which need a correction, and on which clients still
-//! depend. Only warnings use this.
+//! Collects warnings about the overlaps of the current policies. An *overlap* keeps a route's old key settings
+//! (its old *rule*) in effect for a while after a change, so that retries still find their records.
+//!
+//! It records which overlaps need a correction, and on which overlaps clients still depend: their new requests
+//! are protected only by the old rule, and lose that protection when the overlap ends.
 
 use std::collections::HashMap;
 use std::sync::OnceLock;
@@ -17,7 +20,7 @@ const REPORTED_FOR: Duration = Duration::from_secs(25 * 60 * 60);
 
 #[derive(Default)]
 pub(crate) struct OverlapWatch {
-    /// Set by the review of the generation.
+    /// The overlaps that need a correction. Set when the policies are compared with earlier ones.
     pub(crate) flawed: OnceLock<Vec<FlawedOverlap>>,
     /// At most one entry for each route.
     dependents: Mutex<HashMap<Operation, Dependents>>,
@@ -35,16 +38,16 @@ pub(crate) struct Dependents {
 impl OverlapWatch {
     /// Counts a new operation that is protected only by an overlap that ends at the time `until`.
     pub(crate) fn count(&self, operation: &Operation, until: SystemTime) {
-        let mut all = self.dependents.lock();
-        let count = all.get(operation).map_or(0, |known| known.count) + 1;
-        all.insert(operation.clone(), Dependents { count, latest: clock::wall(), until });
+        let mut dependents = self.dependents.lock();
+        let count = dependents.get(operation).map_or(0, |known| known.count) + 1;
+        dependents.insert(operation.clone(), Dependents { count, latest: clock::wall(), until });
     }
 
     /// The recent dependents of each route.
     pub(crate) fn dependents(&self, now: SystemTime) -> Vec<(Operation, Dependents)> {
-        let mut all = self.dependents.lock();
-        all.retain(|_, known| now < known.latest + REPORTED_FOR);
-        let mut recent = Vec::from_iter(all.clone());
+        let mut dependents = self.dependents.lock();
+        dependents.retain(|_, known| now < known.latest + REPORTED_FOR);
+        let mut recent = Vec::from_iter(dependents.clone());
         recent.sort_by(|one, other| one.0.as_str().cmp(other.0.as_str()));
         recent
     }
@@ -53,16 +56,16 @@ impl OverlapWatch {
     pub(crate) fn inherit(&mut self, earlier: &Self, before: &PolicySet, after: &PolicySet) {
         let is_unchanged = |operation: &Operation| {
             let guards = before.guard_of(operation).zip(after.guard_of(operation));
-            guards.is_some_and(|(was, is)| {
-                was == is
-                    && is
+            guards.is_some_and(|(old, new)| {
+                old == new
+                    && new
                         .plugins
                         .iter()
                         .all(|name| before.plugins.get(name) == after.plugins.get(name))
             })
         };
-        let mut all = earlier.dependents.lock().clone();
-        all.retain(|operation, _| is_unchanged(operation));
-        self.dependents = Mutex::new(all);
+        let mut dependents = earlier.dependents.lock().clone();
+        dependents.retain(|operation, _| is_unchanged(operation));
+        self.dependents = Mutex::new(dependents);
     }
 }

@@ -1,4 +1,4 @@
-//! The plugin host with the limits of the settings.
+//! Creates the host that runs WebAssembly plugins, with the limits and the compile cache from the settings.
 
 use oncegate_plugin_host::{CompileCache, Host, Limits, LoadError};
 use oncegate_policy::process::{PluginCache, Settings};

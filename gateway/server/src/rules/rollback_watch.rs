@@ -1,10 +1,11 @@
-//! Decides whether to roll a reload back. A plugin can pass all checks at load time and still fail on
-//! real requests. So new plugins are watched for a while, and the previous generation is kept.
+//! Decides whether to roll a hot reload back. A plugin can pass all checks at load time and still fail on real
+//! requests. So new plugins are watched for a while, and the previous *generation* (set of policies and
+//! plugins) is kept.
 //!
-//! One client must not be able to undo a deployment with odd requests. A failure counts only if the
-//! previous policies serve the same request, which is tried. Two clients must be affected, told apart
-//! by address and scope. One is enough only if the new plugin has answered nobody, and the route had no
-//! other client before.
+//! One client must not be able to undo a deployment with odd requests. So a failed request is tried on the
+//! previous generation, and counts only if it succeeds there. Two clients must be affected, told apart by
+//! address and scope. One is enough only if the new plugin has answered nobody, and the route had no other
+//! client before.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -25,6 +26,7 @@ const FAILURES_MIN: u64 = 10;
 const ONE_IN: u64 = 5;
 
 pub(crate) struct RollbackWatch {
+    /// The generation to roll back to.
     pub(crate) good: Arc<Generation>,
     watched: Arc<Generation>,
     until: Instant,
@@ -103,12 +105,13 @@ impl RollbackWatch {
     async fn affected(&self, failed: Vec<FailedCall>) -> AffectedClients {
         let mut affected = AffectedClients::default();
         for failed in failed {
-            let Some(before) = would_serve(&self.good, &failed).await else { continue };
+            let Some(clients_before) = would_serve(&self.good, &failed).await else { continue };
             let request = &failed.request;
             affected.addresses.insert(request.client());
-            affected.clients_before = affected.clients_before.max(before);
-            let now = find(&self.watched, request).and_then(|found| found.route.guard.as_ref());
-            affected.scopes.insert(scope(now, request));
+            affected.clients_before = affected.clients_before.max(clients_before);
+            let new_guard =
+                find(&self.watched, request).and_then(|found| found.route.guard.as_ref());
+            affected.scopes.insert(scope(new_guard, request));
         }
         affected
     }
@@ -120,6 +123,7 @@ impl Drop for RollbackWatch {
     }
 }
 
+/// Makes the generation's plugins start or stop keeping their failed calls.
 fn watch(generation: &Generation, watched: bool) {
     for plugin in generation.plugins().values() {
         plugin.keep_failed_calls(watched);
@@ -137,7 +141,7 @@ struct AffectedClients {
 }
 
 impl AffectedClients {
-    /// One client may have many addresses or invent many scopes, but hardly both.
+    /// Estimates the number of clients. One client may have many addresses or invent many scopes, but hardly both.
     fn clients(&self) -> usize {
         match self.scopes.contains(&None) {
             true => self.addresses.len(),

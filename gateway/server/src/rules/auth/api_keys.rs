@@ -1,4 +1,5 @@
-//! API keys, read from a file of digests. Removing a line revokes its key at the next reload.
+//! Authenticates callers by API keys. A file lists the SHA-256 of each key, and the name of its owner. Removing
+//! a line revokes its key at the next reload.
 
 use std::collections::HashMap;
 

@@ -24,7 +24,7 @@ impl Discovery {
         issuer: &str,
         source: &Arc<Upstream>,
     ) -> Result<(Arc<Upstream>, &str), String> {
-        // Section 4.3.
+        // OpenID Connect Discovery 1.0, section 4.3, requires the issuers to be identical.
         if self.issuer != issuer {
             return Err(format!(
                 "the provider's issuer is `{:.SHOWN_CHARS_MAX$}`, but the policy has `{issuer}`: correct `issuer`",
@@ -32,13 +32,15 @@ impl Discovery {
             ));
         }
         let (endpoint, path) = split_url(&self.jwks_uri).ok_or("its `jwks_uri` is not a URL")?;
-        // The upstream may be an inner address of the issuer.
+        // The configured upstream may be an internal address of the issuer. So it also serves a `jwks_uri` at
+        // the issuer's public address.
         let is_issuer = split_url(issuer).is_some_and(|(own, _)| own == endpoint);
         if is_issuer || source.endpoints.contains(&endpoint) {
             return Ok((Arc::clone(source), path));
         }
         let is_other_port = |own: &Endpoint| own.host == endpoint.host && own.tls == endpoint.tls;
-        // `allow_addresses` applies only to names.
+        // The upstream's `allow_addresses` is checked only for host names, so it would not stop an IP address
+        // or localhost.
         let is_checked = endpoint.tls && endpoint.address().is_none() && !endpoint.is_localhost();
         if !is_checked && !source.endpoints.iter().any(is_other_port) {
             return Err(format!(

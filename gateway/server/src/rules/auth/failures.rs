@@ -1,4 +1,5 @@
-//! Tells a credential for which an authentication service fails from an outage of that service.
+//! Distinguishes two cases in which an authentication service fails: it is down for everybody, or it keeps
+//! failing for one credential while it works for others.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
@@ -16,7 +17,8 @@ const WORKS_FOR: Duration = Duration::from_secs(60);
 #[derive(Default)]
 pub(super) struct FailingCredentials {
     hasher: RandomState,
-    /// By the digest of the credential: when the service has last worked for another one, after its first failure.
+    /// For the digest of each failing credential: when the service last worked for another credential. `None`
+    /// if it has not worked since this credential's first failure.
     others_worked: Mutex<HashMap<u64, Option<Instant>>>,
 }
 

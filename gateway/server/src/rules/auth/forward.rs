@@ -75,8 +75,8 @@ fn unavailable(rule: &ForwardAuth, cause: &str) -> Problem {
     Problem::AuthUnavailable
 }
 
-/// The service may have rules for paths, which another spelling must not get past. So it gets the
-/// canonical form, and a path that has none is refused.
+/// The path and query for `X-Forwarded-Uri`. The service may have rules for paths, which another spelling must
+/// not get past. So it gets the canonical form, and a path that has none is refused.
 fn target(rule: &ForwardAuth, parts: &Parts) -> Result<String, Problem> {
     let path = match rule.raw_path {
         true => parts.uri.path().into(),

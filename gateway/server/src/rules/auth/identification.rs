@@ -1,8 +1,12 @@
-//! Tells three kinds of credential apart, for a route with `scope_fallback`: a user's, one that is nobody's,
-//! and one that may be a user's but is not accepted now.
+//! Classifies credentials for a route with `scope_fallback`. That setting lists headers and cookies whose value
+//! counts as the caller when the authenticator finds no user. A credential is one of three kinds:
 //!
-//! Only the second kind becomes its own caller. The third is refused, because its client will retry with a
-//! refreshed credential. If the request had run under the first one, that retry would not find its record.
+//! 1. It identifies a user, who is the caller.
+//! 2. It is *nobody's*: the authenticator does not know it. The credential itself becomes the caller.
+//! 3. It may be a user's but is not accepted now, such as an expired token. The request is refused.
+//!
+//! The third kind must not become the caller, because its client will retry with a refreshed credential. If the
+//! request had run under the old credential, that retry would not find its record.
 
 use bytes::Bytes;
 use http::request::Parts;
@@ -32,7 +36,8 @@ pub(crate) enum Unidentified {
 #[derive(Debug)]
 pub(crate) struct Denial {
     pub(crate) problem: Problem,
-    /// The application's own response, which replaces that of the problem. Clients refresh on its codes.
+    /// The application's own response, which is sent in place of `problem`. Clients rely on its error codes to
+    /// know when to refresh a credential.
     pub(crate) response: Option<Box<Response<Bytes>>>,
 }
 
@@ -80,8 +85,9 @@ pub(super) async fn ask(
 ) -> Result<(String, Value), Unidentified> {
     let answer = forward::call(rule, parts, client).await;
     let answer = answer.map_err(|problem| Unidentified::Refused(problem.into()))?;
-    let said = |why| Problem::Unauthenticated { why, challenges: Vec::new() };
-    // Only an endpoint such as `/me` was written for the application's clients.
+    let unauthenticated = |why| Problem::Unauthenticated { why, challenges: Vec::new() };
+    // A principal in JSON comes from an endpoint such as `/me`. Only such an endpoint was written for the
+    // application's clients, so only its responses are relayed to them.
     let field = match &rule.principal {
         PrincipalSource::Json(field) => Some(field),
         PrincipalSource::Header(_) => None,
@@ -89,16 +95,19 @@ pub(super) async fn ask(
     let relayed = |problem| Denial { problem, response: field.map(|_| relay(&answer)) };
     match (field, answer.status()) {
         (Some(_), StatusCode::TOO_MANY_REQUESTS) => {
-            return Err(Unidentified::Refused(relayed(said(
+            return Err(Unidentified::Refused(relayed(unauthenticated(
                 "The identity service responded with 429.",
             ))));
         }
         (Some(_), StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY) => {
-            return Err(Unidentified::Nobody(relayed(said("The credentials were not accepted."))));
+            return Err(Unidentified::Nobody(relayed(unauthenticated(
+                "The credentials were not accepted.",
+            ))));
         }
-        // Applications also use 307 for a user who must renew a session, so only a guest is nobody.
+        // Applications also use 307 for a user who must renew a session. So the request counts as nobody's only
+        // if it is a guest's, which means that it lacks the first credential of `fallback`.
         (Some(_), StatusCode::TEMPORARY_REDIRECT) if !leads_to(&answer, &rule.path) => {
-            let refusal = relayed(said("Nobody is signed in."));
+            let refusal = relayed(unauthenticated("Nobody is signed in."));
             return Err(
                 match fallback.first().is_some_and(|first| is_sent(first, &parts.headers)) {
                     true => Unidentified::Refused(refusal),
@@ -108,7 +117,7 @@ pub(super) async fn ask(
         }
         (Some(field), status) if status.is_success() && lacks(&answer, field.as_str()) => {
             let why = "The identity service's JSON lacks the field that `principal` names.";
-            return Err(Unidentified::Nobody(said(why).into()));
+            return Err(Unidentified::Nobody(unauthenticated(why).into()));
         }
         (Some(_) | None, _) => {}
     }

@@ -9,7 +9,7 @@ use jsonwebtoken::jwk::{Jwk, PublicKeyUse};
 use jsonwebtoken::{Algorithm, DecodingKey};
 use serde_json::{Map, Value};
 
-/// Other members are ignored, even if they are invalid.
+/// The JSON fields of a key that are read. Other fields are ignored, even if they are invalid.
 const MEMBERS: [&str; 10] = ["kty", "kid", "alg", "use", "crv", "n", "e", "x", "y", "k"];
 
 /// A key that verifies signatures.

@@ -26,10 +26,12 @@ const LEEWAY_SECONDS: u64 = 30;
 /// RFC 7519, 4.1.3.
 const AUDIENCE: &str = "aud";
 
-/// Begins the principal of a token that has no user. **It is part of identities.**
+/// The prefix of the principal (the caller's name) for a token that has no user. **It is hashed into the
+/// identities of stored records, so it must not change.**
 pub(crate) const MACHINE_PREFIX: &str = "machine-token:";
 
-/// The claims that differ between two tokens of one machine. **The list is part of identities.**
+/// The claims that differ between two tokens of one machine. **The identities of stored records depend on this
+/// list, so it must not change.**
 const CHANGING_CLAIMS: [&str; 4] = ["exp", "iat", "jti", "nbf"];
 
 /// The claims in which providers name the client that got a token.
@@ -84,7 +86,7 @@ impl Tokens {
         };
         let token = line.to_str().unwrap_or_default().split_whitespace().last().unwrap_or_default();
         let claims = self.claims(token, client).await.map_err(|invalid| {
-            // The unverified claim can only cause a refusal.
+            // Using the unverified `iss` is safe, because it can only cause a refusal.
             match invalid.may_be_signed || names_issuer(token, &self.rule.issuer) {
                 true => Unidentified::Refused(invalid.problem.into()),
                 false => Unidentified::Nobody(invalid.problem.into()),

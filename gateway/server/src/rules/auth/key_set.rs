@@ -27,7 +27,7 @@ const REFRESH: Duration = Duration::from_secs(300);
 const STALE: Duration = Duration::from_secs(3_600);
 /// The minimum time between fetches, so that invented key ids cannot flood the issuer.
 const FETCH_INTERVAL_MIN: Duration = Duration::from_secs(10);
-/// For the metadata and the key set together.
+/// The time limit for fetching the metadata and the key set together.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 const KEYS_TRIED_MAX: usize = 8;
 
@@ -76,7 +76,7 @@ pub(super) enum KeySet {
 
 pub(super) struct RemoteKeys {
     upstream: Arc<Upstream>,
-    /// Of the key set, or of a discovery document.
+    /// The path of the key set, or of a discovery document.
     path: String,
     issuer: String,
     last: Mutex<CachedKeys>,
@@ -154,7 +154,8 @@ impl RemoteKeys {
             fetch.await.map_err(|_| Problem::AuthUnavailable)?;
         }
         let keys = within(STALE).ok_or(Problem::AuthUnavailable)?.find(id, algorithm);
-        // The key may be new. After a 401, the client would give up a valid token.
+        // The key may be new, and missing only because the fetch failed. So report an outage: after a 401, the
+        // client would give up a valid token.
         match keys.is_empty() && self.last().has_failed {
             true => Err(Problem::AuthUnavailable),
             false => Ok(keys),

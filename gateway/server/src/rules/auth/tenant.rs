@@ -1,4 +1,8 @@
-//! The tenant of a caller: the organization for which a user acts, as a token or `/me` names it.
+//! The *tenant* of a caller: the organization for which a user acts.
+//!
+//! An authenticator's setting `tenant` lists the fields that name it, in a token or in the JSON of an endpoint
+//! such as `/me`. Their values become part of the identity of each record. So a user who sends the same key for
+//! two organizations gets two executions.
 
 use std::sync::{LazyLock, OnceLock};
 
@@ -32,7 +36,8 @@ impl Tenant {
         Self(self.0.iter().filter(|(pointer, _)| pointers.contains(pointer)).cloned().collect())
     }
 
-    /// Writes its part of an identity. **This is a stored format.** No other tag begins with `tenant/`.
+    /// Writes the tenant's bytes for the hash of a record's identity. **This is a stored format.** No other
+    /// part of an identity has a tag that begins with `tenant/`.
     pub(crate) fn frame(&self, sink: &mut dyn FnMut(&[u8])) {
         let mut framer = Framer::new(sink);
         for (pointer, value) in &self.0 {
@@ -46,7 +51,8 @@ impl Tenant {
     }
 }
 
-/// Notices tokens that name a tenant, although the setting finds none in them.
+/// Detects tokens that have one of the usual tenant claims, although the setting `tenant` finds no tenant in
+/// them. It holds the name of the first such claim.
 #[derive(Default)]
 pub(super) struct IgnoredClaim(OnceLock<&'static str>);
 
@@ -93,7 +99,7 @@ fn advice(auth: &Authenticator, claim: &str) -> String {
     )
 }
 
-/// What counts of a value. `None` for an empty one. **The text is part of identities.**
+/// The canonical text of a tenant field's value. `None` for an empty one. **The text is part of identities.**
 ///
 /// It must not change when the token is refreshed. So the order of a list does not count. Keycloak lists
 /// organizations by name, and can add attributes of each. Only the names count then.

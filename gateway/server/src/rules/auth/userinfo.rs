@@ -1,5 +1,6 @@
-//! Reads the caller from an endpoint such as `/me`. It was written for the application's own clients, so it
-//! expects their headers, and has several ways to say that nobody is signed in.
+//! Finds the caller by asking an endpoint of the application, such as `/me`. That endpoint was written for the
+//! application's own clients, so it expects their headers, and has several ways to say that nobody is signed
+//! in.
 
 use bytes::Bytes;
 use http::request::Parts;
@@ -8,7 +9,8 @@ use oncegate_http::headers::host_of;
 use oncegate_policy::values::JsonPointer;
 use serde_json::Value;
 
-/// Applications redirect plain HTTP, and bind a session to a browser or an address.
+/// The headers that are copied from the client's request. Applications need them, because they redirect plain
+/// HTTP, and bind a session to a browser or an address.
 const COPIED: [&str; 3] = ["user-agent", "x-forwarded-for", "x-forwarded-proto"];
 
 /// Adds what the endpoint would get from the client, unless the policy has listed it.
@@ -24,8 +26,8 @@ pub(super) fn add_headers(sent: &mut Vec<(HeaderName, HeaderValue)>, parts: &Par
     }
 }
 
-/// Whether [`user`] reads such an answer. A temporary redirect leads to the sign-in page. A permanent one
-/// shows a wrong path.
+/// Whether a response with this status is passed to [`user`]. A temporary redirect leads to the sign-in page,
+/// so it means that nobody is signed in. A permanent one shows that the configured path is wrong.
 pub(super) fn describes_user(status: StatusCode) -> bool {
     status.is_success() || status == StatusCode::FOUND || status == StatusCode::SEE_OTHER
 }
@@ -44,6 +46,7 @@ pub(super) fn user(
     let is_empty = |value: &Value| {
         value.is_null() || *value == "" || value.as_object().is_some_and(serde_json::Map::is_empty)
     };
+    // An empty value anywhere on the way, as in `{"user": null}` for `/user/id`, means that nobody is signed in.
     let parents = pointer.match_indices('/').filter_map(|(at, _)| pointer.get(..at));
     if parents.chain([pointer]).filter_map(|path| document.pointer(path)).any(is_empty) {
         return Ok(None);

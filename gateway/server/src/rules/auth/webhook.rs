@@ -18,7 +18,7 @@ use super::challenge;
 use crate::base::clock::since_1970;
 use crate::base::problem::Problem;
 
-/// Signatures of one request that are compared. A sender has one for each of its active secrets.
+/// The most signatures of one request that are compared. A sender has one for each of its active secrets.
 const SIGNATURES_MAX: usize = 32;
 
 const MISSING: &str = "The webhook lacks a header of its signature, or has one more than once.";
@@ -188,7 +188,8 @@ fn tagged<'a>(
     encoded.take(SIGNATURES_MAX).filter_map(decode).collect()
 }
 
-/// Of two lines, the gateway and the receiver might read different ones.
+/// The value of a header that must occur exactly once. If it occurred twice, the gateway and the receiver might
+/// read different values.
 fn one_line<'a>(headers: &'a HeaderMap, name: &str) -> Result<&'a str, &'static str> {
     let mut lines = headers.get_all(name).iter();
     match (lines.next(), lines.next()) {
