@@ -21,7 +21,7 @@ use crate::base::percent::percent_encoded;
 const HOST_BYTES_MAX: usize = 261;
 const PATH_BYTES_MAX: usize = 1024;
 
-/// Who has asked for what. Its texts have only visible ASCII.
+/// The client's address, and the host and path of a request. The texts have only visible ASCII.
 #[derive(Serialize)]
 pub(crate) struct LoggedRequest {
     client: Option<IpAddr>,
@@ -39,7 +39,7 @@ struct JsonLine<'a> {
 
 pub(crate) struct AccessLog {
     format: AccessLogFormat,
-    /// `listener.access_log_request`
+    /// Whether lines include a `LoggedRequest`. This is the setting `listener.access_log_request`.
     has_request: bool,
     queue: LogQueue,
 }

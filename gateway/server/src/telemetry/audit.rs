@@ -1,10 +1,11 @@
 //! The audit log: who changed what by the admin API, and which unknown keys a probe resolved.
 //!
-//! Each change is one JSON line, which is on disk before the change is tried. If a resolution then
-//! fails, a second line says so.
+//! Each change is one JSON line, which is on disk before the change is tried. If a resolution then fails, a
+//! second line says so.
 //!
-//! The process log has a line for each change too, which its queue never drops. So changes are refused while too many
-//! of these are queued. Without a file they are the only trace, and an operator's change waits for the log's reader.
+//! Each change also gets a line in the process log (standard error), whose queue never drops such lines. To
+//! bound that queue, changes are refused while too many of them are waiting. Without an audit file those lines
+//! are the only trace, so an operator's change then waits until the process log has been written.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -73,7 +74,7 @@ impl Audit {
         }
     }
 
-    /// The same without a wait for the process log, because a client's retry may be waiting for the probe.
+    /// As `announce`, but does not wait for the process log, because a client's retry may be waiting for the probe.
     pub(crate) async fn announce_for_probe(&self, lines: &[Value]) -> io::Result<()> {
         check_backlog()?;
         self.append_all(lines).await

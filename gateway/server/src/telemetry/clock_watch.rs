@@ -1,6 +1,7 @@
-//! Notices that the store's clock differs from this gateway's.
+//! Warns if the store's clock differs from this gateway's.
 //!
-//! The fence of a reservation is the store's time, so every execution measures the difference without another call.
+//! The store uses its current time as the *fence* (fencing token) of each reservation. So every execution
+//! measures the difference without another call.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, SystemTime};
@@ -25,6 +26,8 @@ impl ClockWatch {
             true => i64::try_from(difference.as_secs()).unwrap_or(i64::MAX),
             false => 0,
         };
+        // The fence was granted between `began` and `ended`, so only a store time outside that span is a
+        // difference.
         let began = ended.saturating_sub(took);
         let ahead = seconds(store.saturating_sub(ended)) - seconds(began.saturating_sub(store));
         // Usually nothing is written, so the cores do not compete for this value.

@@ -1,7 +1,8 @@
-//! The queue between those who log and the thread that writes, so that no request waits for a log's reader.
+//! A queue between the threads that log and the thread that writes, so that no request waits for a log's reader.
 //!
-//! A full disk is treated like a stalled reader: the thread waits, and continues at the same byte. Meanwhile the queue
-//! fills, and further lines are dropped and counted.
+//! A full disk is treated like a stalled reader: the thread waits, and continues at the same byte. Meanwhile
+//! the queue fills, and further lines are dropped and counted. *Required* lines, which the audit log uses, are
+//! queued even then.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Write};
@@ -21,7 +22,8 @@ const QUEUE_BYTES_MAX: usize = 4 << 20;
 /// A pipe takes this much in one piece, so the lines of two logs that share it do not mix.
 const BATCH_BYTES_MAX: usize = 4096;
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
-/// These end when there is room again. After any other error, such as a closed pipe, waiting would not help.
+/// The errors after which a write is retried, because they end when there is room again. After any other error,
+/// such as a closed pipe, waiting would not help.
 const NO_ROOM: [ErrorKind; 4] = [
     ErrorKind::StorageFull,
     ErrorKind::QuotaExceeded,

@@ -55,9 +55,9 @@ pub(crate) enum Violation {
     Reasserted,
     /// Another owner held the key when an execution ended: it ran twice.
     Superseded,
-    /// A permit was dropped before anything was sent.
+    /// The permit to execute a reservation was dropped before anything was sent.
     ReservedDropped,
-    /// A permit was dropped after sending, without an ending.
+    /// The permit was dropped after sending, without a stored outcome.
     DispatchedDropped,
     /// The lease expired before the first byte was sent.
     LeaseRanOut,
@@ -195,7 +195,7 @@ impl Metrics {
 
     /// The Prometheus text exposition.
     pub(crate) fn render(&self, endpoints: &[EndpointState], gauges: &Gauges<'_>) -> String {
-        // The log is older than these metrics, so it has its own counter.
+        // The process log starts before these metrics exist, so it has its own counter, which is copied here.
         self.telemetry_dropped
             .of(["log"])
             .inner()

@@ -81,12 +81,14 @@ impl MisuseDetector {
         }
     }
 
-    /// `request` is all but the key. It is also remembered.
+    /// Whether the same request came recently with another key. `request` has everything but the key, and is
+    /// remembered for the next call.
     pub(crate) fn is_repeat_with_new_key(&self, request: impl Hash, identity: &Identity) -> bool {
         self.by_scope.had_other_identity(request, identity, NEW_KEY_WINDOW)
     }
 
-    /// `request` is all but the scope. It is also remembered.
+    /// Whether the same request and key came recently in another scope. `request` has everything but the scope,
+    /// and is remembered for the next call.
     pub(crate) fn is_repeat_with_new_scope(&self, request: impl Hash, identity: &Identity) -> bool {
         self.by_key.had_other_identity(request, identity, NEW_SCOPE_WINDOW)
     }

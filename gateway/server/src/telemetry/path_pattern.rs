@@ -5,13 +5,15 @@ use oncegate_policy::matching::Segment;
 const SEGMENTS_MAX: usize = 12;
 const SEGMENT_BYTES_MAX: usize = 48;
 
-/// The path as the pattern of a route. `matched` is the pattern that has taken the request. Where that has a
-/// wildcard, a segment becomes a parameter unless it consists of words.
+/// The path as the pattern of a route: `/orders/8f3a91/items` becomes `/orders/{id2}/items`.
+///
+/// `matched` is the pattern of the route that matched the request. Where that has a wildcard, a segment becomes
+/// a parameter, unless it consists of words and is not a key of the request (`is_key`).
 pub(crate) fn pattern_of(path: &str, matched: &[Segment], is_key: impl Fn(&str) -> bool) -> String {
     let segments = path.split('/').skip(1).take(SEGMENTS_MAX + 1).enumerate();
     let shown = segments.map(|(at, text)| match matched.get(at) {
         _ if at == SEGMENTS_MAX => "/{*rest}".to_owned(),
-        Some(Segment::Literal(own)) => format!("/{own}"),
+        Some(Segment::Literal(literal)) => format!("/{literal}"),
         Some(Segment::Param(name)) => format!("/{{{name}}}"),
         Some(Segment::Rest(_)) | None if is_name(text) && !is_key(text) => format!("/{text}"),
         Some(Segment::Rest(_)) | None => format!("/{{id{}}}", at + 1),
@@ -26,6 +28,7 @@ fn is_name(segment: &str) -> bool {
     let is_words = |part: &str| {
         let mut words = part.split(|letter: char| letter.is_ascii_uppercase()).enumerate();
         words.all(|(at, rest)| {
+            // The letters after a capital need a vowel, or must be exactly two. Random tokens rarely pass that.
             let is_pronounced =
                 at == 0 || rest.contains(['a', 'e', 'i', 'o', 'u', 'y']) || rest.len() == 2;
             is_pronounced

@@ -1,4 +1,5 @@
-//! Remembers which plugins have failed recently. Only a failed call comes here.
+//! Remembers which plugins have failed recently, so that `oncegate status` can report them as problems. A
+//! successful call never comes here.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -18,7 +19,7 @@ const CRITICAL_ONE_IN: u64 = 10;
 pub(crate) struct PluginWatch(Mutex<BTreeMap<String, Failures>>);
 
 struct Failures {
-    /// A reload may be the repair, so it begins a new count.
+    /// The number of the policy generation. A reload may repair the plugin, so it begins a new count.
     generation: u64,
     /// The plugin's calls before the first of these failures.
     calls_before: u64,
@@ -35,9 +36,9 @@ impl Failures {
 
 impl PluginWatch {
     pub(crate) fn failed(&self, generation: &Generation, name: &str, reason: &'static str) {
-        let mut all = self.0.lock();
-        all.retain(|_, failures| failures.is_current(generation));
-        let failures = all.entry(name.to_owned()).or_insert_with(|| Failures {
+        let mut by_plugin = self.0.lock();
+        by_plugin.retain(|_, failures| failures.is_current(generation));
+        let failures = by_plugin.entry(name.to_owned()).or_insert_with(|| Failures {
             generation: generation.number,
             calls_before: calls(generation, name).saturating_sub(1),
             reasons: BTreeMap::new(),
@@ -48,8 +49,8 @@ impl PluginWatch {
     }
 
     pub(crate) fn problems(&self, generation: &Generation) -> Vec<CurrentProblem> {
-        let all = self.0.lock();
-        let current = all.iter().filter(|(_, failures)| failures.is_current(generation));
+        let by_plugin = self.0.lock();
+        let current = by_plugin.iter().filter(|(_, failures)| failures.is_current(generation));
         current.filter_map(|(name, failures)| problem(generation, name, failures)).collect()
     }
 }

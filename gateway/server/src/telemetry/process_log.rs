@@ -1,4 +1,5 @@
-//! Standard error of a serving gateway, behind a queue. Other commands write directly, and lose no line.
+//! The log of a serving gateway on standard error. Lines go through a queue, so that no request waits for a
+//! slow reader of the log. Other commands do not start the queue: they write directly, and lose no line.
 
 use std::fmt::Display;
 use std::io;

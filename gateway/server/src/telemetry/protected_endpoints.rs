@@ -1,10 +1,12 @@
-//! The endpoints that have had protected writes, as a Bloom filter of a fixed size.
+//! Remembers the endpoints that have had protected writes, in a Bloom filter of a fixed size. An *endpoint* is
+//! an operation, a method, and a path without its ids. Only warnings use this.
 //!
-//! A search or a sign-in never has a key, and that is sound. An order that had a key yesterday and has none today
-//! is a problem. This filter tells the two apart. The store keeps a copy, so a restart does not forget it.
+//! A search or a sign-in never has a key, and that is fine. An order that had a key yesterday and has none
+//! today is a problem. This filter tells the two apart. The store keeps a copy, so a restart does not forget
+//! it.
 //!
-//! Paths with names in them could fill the filter, and then every endpoint would seem to have been protected. So it
-//! stops learning endpoints when an eighth of its bits are set.
+//! Paths with names in them could fill the filter, and then every endpoint would seem to have been protected.
+//! So it stops learning endpoints when an eighth of its bits are set.
 
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, Ordering};
 
@@ -13,7 +15,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed as hash;
 
 use super::metrics::Miss;
 
-/// Stored filters have this size, and these hashes.
+/// The size of the filter. Stored filters depend on it, and on the hashes below.
 const BYTES: usize = 4096;
 /// Enough for about 700 endpoints. One in 500 others is then mistaken for a known one.
 const BITS_SET_MAX: u32 = 4096;
@@ -97,8 +99,9 @@ impl ProtectedEndpoints {
             || !self.contains(Endpoint::any_of(operation))
     }
 
-    /// Whether a route with calls in the body has protected one since the plugins got these configurations. If not,
-    /// its unlisted calls count, because the change may have removed them from the list.
+    /// For a route whose requests name a method or tool in the body: whether it has protected such a call since
+    /// the plugins got the configurations with the digest `configs`. If not, its unlisted calls count as
+    /// missed, because the change may have removed them from the list.
     pub(crate) fn has_protected_a_call(&self, operation: &Operation, configs: u64) -> bool {
         self.contains(Endpoint::any_of(operation).under(configs))
     }

@@ -1,7 +1,8 @@
-//! Finds the guarded routes that have missed many writes in a row, and names the likely cause.
+//! Warns about guarded routes that have *missed* many writes in a row, which means that they did not protect
+//! them, and names the likely cause.
 //!
-//! A request only adds to a counter. The decision is made here. Counting begins again with each protected write,
-//! and with each generation of the policies, because a reload may be the repair.
+//! A request only adds to a counter. The decision is made here. Counting begins again with each protected
+//! write, and with each reload of the policies, because a reload may be the repair.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,7 +18,7 @@ use crate::rules::generation::Generation;
 
 /// The pause between two checks for the log.
 pub(crate) const CHECK_EVERY: Duration = Duration::from_secs(1);
-/// How a plugin begins the reason of a bypass for a call that its configuration does not name.
+/// The prefix of the reason that a plugin gives when it bypasses a call that its configuration does not list.
 const UNLISTED: &str = "unlisted";
 /// The advice for writes that are unprotected on purpose.
 pub(super) const IF_INTENDED: &str = "If they need no protection, add a route without `key` that lists their \
@@ -112,7 +113,8 @@ fn finding_of(
     Some((position, UnprotectedRoute { operation: operation.to_owned(), problem }))
 }
 
-/// What the writes have in common, and the advice. Of a request, they contain only a checked prefix.
+/// What the writes have in common, and the advice. The only text from a request in them is a path prefix that
+/// has been checked.
 fn describe(
     cause: Miss,
     policy: &PolicySet,

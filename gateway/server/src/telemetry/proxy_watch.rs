@@ -1,4 +1,7 @@
-//! Remembers the proxies whose error responses have left outcomes unknown. Only a 5xx comes here.
+//! Warns about a proxy between the gateway and the API whose error responses leave outcomes unknown.
+//!
+//! After a 5xx from such a proxy, the gateway cannot tell whether the request reached the API, unless the proxy
+//! says so in a header. Only responses with a 5xx are reported here.
 
 use std::collections::BTreeMap;
 
@@ -16,15 +19,16 @@ pub(crate) struct ProxyWatch(Mutex<BTreeMap<String, SeenProxy>>);
 enum SeenProxy {
     /// Its latest response has left an outcome unknown.
     Silent { name: &'static str, status: u16 },
-    /// It says when it has sent nothing. So its other errors are real doubt, and the advice would not help.
+    /// The proxy adds the header when it has not forwarded a request. So after its other errors the outcome is
+    /// really in doubt, and the advice would not help.
     Declaring,
 }
 
 impl ProxyWatch {
     pub(crate) fn left_unknown(&self, operation: &Operation, name: &'static str, status: u16) {
         let silent = || SeenProxy::Silent { name, status };
-        let mut all = self.0.lock();
-        let proxy = all.entry(operation.to_string()).or_insert_with(silent);
+        let mut proxies = self.0.lock();
+        let proxy = proxies.entry(operation.to_string()).or_insert_with(silent);
         if !matches!(proxy, SeenProxy::Declaring) {
             *proxy = silent();
         }
@@ -34,7 +38,8 @@ impl ProxyWatch {
         self.0.lock().insert(operation.to_string(), SeenProxy::Declaring);
     }
 
-    /// The problem of an operation that has outcomes which a status has left unknown.
+    /// The warning for an operation that has unknown outcomes because of an error status. `None` unless such a
+    /// proxy was seen.
     pub(crate) fn problem(&self, operation: &str) -> Option<CurrentProblem> {
         let SeenProxy::Silent { name, status } = *self.0.lock().get(operation)? else {
             return None;

@@ -11,15 +11,15 @@ use super::labelled::{Labelled, PREFIX, Registered};
 /// The values for one file.
 pub(crate) struct CertificateGauges {
     pub(crate) file: String,
-    /// Of the certificate that is served, if there is one.
+    /// `notBefore` and `notAfter` of the certificate that is served, if there is one.
     pub(crate) validity: Option<(SystemTime, SystemTime)>,
     pub(crate) has_failed: bool,
 }
 
 pub(super) fn registry(certificates: &[CertificateGauges]) -> Registry {
-    let mut to = Registry::with_prefix(PREFIX);
+    let mut registry = Registry::with_prefix(PREFIX);
     let mut gauge = |name, help| -> Labelled<Gauge, 1> {
-        Registered::registered(&mut to, name, help, ["file"])
+        Registered::registered(&mut registry, name, help, ["file"])
     };
     let not_before = gauge(
         "certificate_not_before_timestamp_seconds",
@@ -40,11 +40,11 @@ pub(super) fn registry(certificates: &[CertificateGauges]) -> Registry {
     for CertificateGauges { file, validity, has_failed } in certificates {
         // The encoder escapes nothing in a label.
         let file = file.replace(|letter: char| letter.is_control() || "\"\\".contains(letter), "_");
-        if let Some((first, last)) = validity {
-            not_before.of([&file]).set(seconds(*first));
-            not_after.of([&file]).set(seconds(*last));
+        if let Some((valid_from, valid_until)) = validity {
+            not_before.of([&file]).set(seconds(*valid_from));
+            not_after.of([&file]).set(seconds(*valid_until));
         }
         failing.of([&file]).set((*has_failed).into());
     }
-    to
+    registry
 }

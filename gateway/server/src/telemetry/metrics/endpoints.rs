@@ -17,48 +17,48 @@ const EACH: [&str; 2] = ["upstream", "endpoint"];
 const RESULT: [&str; 3] = ["upstream", "endpoint", "result"];
 
 pub(super) fn registry(states: &[EndpointState]) -> Registry {
-    let mut to = Registry::with_prefix(PREFIX);
+    let mut registry = Registry::with_prefix(PREFIX);
     let requests: Labelled<Counter, 3> = Registered::registered(
-        &mut to,
+        &mut registry,
         "upstream_requests",
         "Requests at an endpoint, by the class of the response or why there is none",
         RESULT,
     );
     let running: Labelled<Gauge, 2> = Registered::registered(
-        &mut to,
+        &mut registry,
         "upstream_requests_running",
         "Requests in flight at an endpoint",
         EACH,
     );
     let connections: Labelled<Counter, 3> = Registered::registered(
-        &mut to,
+        &mut registry,
         "upstream_connections",
         "Connections to an endpoint that were made, and attempts that failed",
         RESULT,
     );
     let connecting: Labelled<Counter<f64, AtomicU64>, 2> = Registered::registered(
-        &mut to,
+        &mut registry,
         "upstream_connect_seconds",
         "Time that all connections to an endpoint took to be made",
         EACH,
     );
     let up: Labelled<Gauge, 2> = Registered::registered(
-        &mut to,
+        &mut registry,
         "upstream_up",
         "Whether an endpoint is in use; 0 while it is ejected or unhealthy",
         EACH,
     );
     for state in states.iter().take(ENDPOINTS_MAX) {
-        let each = [state.upstream.as_str(), state.endpoint.as_str()];
-        let with = |result| [each[0], each[1], result];
+        let labels = [state.upstream.as_str(), state.endpoint.as_str()];
+        let with_result = |result| [labels[0], labels[1], result];
         for (result, count) in &state.requests {
-            requests.of(with(result)).inc_by(*count);
+            requests.of(with_result(result)).inc_by(*count);
         }
-        running.of(each).set(i64::try_from(state.running).unwrap_or(i64::MAX));
-        connections.of(with("made")).inc_by(state.connections.0);
-        connections.of(with("failed")).inc_by(state.connections.1);
-        connecting.of(each).inc_by(state.connecting.as_secs_f64());
-        up.of(each).set(state.is_used.into());
+        running.of(labels).set(i64::try_from(state.running).unwrap_or(i64::MAX));
+        connections.of(with_result("made")).inc_by(state.connections.0);
+        connections.of(with_result("failed")).inc_by(state.connections.1);
+        connecting.of(labels).inc_by(state.connecting.as_secs_f64());
+        up.of(labels).set(state.is_used.into());
     }
-    to
+    registry
 }

@@ -14,7 +14,7 @@ pub(super) const BOUNDS_MICROS: [u64; 17] = [
     1_000_000, 2_500_000, 10_000_000, 30_000_000,
 ];
 
-/// Clones share one histogram. The buckets before index `FROM` are exported as part of that bucket.
+/// Clones share one histogram. In the export, the buckets below index `FROM` are merged into bucket `FROM`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Latency<const FROM: usize = 0>(Arc<Buckets>);
 

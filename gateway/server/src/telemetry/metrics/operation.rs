@@ -1,4 +1,5 @@
-//! The metrics of one operation, looked up once for each request.
+//! The metrics of one operation (a named route). A request looks them up once, and then counts without a lookup
+//! of labels.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
@@ -111,7 +112,7 @@ pub(crate) struct OperationMetrics {
     /// Shared with all operations, unless they are [`StepDuration::ByOperation`].
     pub(super) steps: [Latency; TimedStep::ALL.len()],
     pub(super) saved: OnceLock<Seconds>,
-    /// In thousandths, by unit.
+    /// The sums of the amounts that replays have saved, such as money: in thousandths, by unit.
     pub(super) amounts: Mutex<BTreeMap<String, u64>>,
     /// By [`ENDINGS`].
     pub(super) executions: [OnceLock<Counter>; ENDINGS.len()],
@@ -188,6 +189,7 @@ impl OperationMetrics {
         self.again[at].get_or_init(look_up).inc();
     }
 
+    /// Adds this operation's totals to `page`, for the *ledger*: the hourly counts that the store keeps.
     pub(super) fn ledger_totals(&self, page: &mut LedgerPage) {
         let mut put = |what: &str, number: u64| {
             if number > 0 {

@@ -1,10 +1,13 @@
-//! Counts the writes that an operation has missed since its last protected one.
+//! Counts the *missed* writes of a guarded route: those that it has not protected, for example because they had
+//! no key. A *run* is the missed writes since the last protected one.
+//!
+//! An unusually long run suggests a mistake in the policy or in the clients, and `protection_watch` reports it.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use parking_lot::Mutex;
 
-/// A run of missed writes is reported at this length, if it is also so many times as long as any earlier one.
+/// A run is reported at this length, if it is also `TIMES_LONGEST` times as long as any earlier one.
 const RUN_MIN: u64 = 20;
 const TIMES_LONGEST: u64 = 4;
 

@@ -100,22 +100,22 @@ impl Requests {
 impl Metrics {
     /// The requests of each operation since the start.
     pub(crate) fn requests_by_operation(&self) -> BTreeMap<String, Requests> {
-        let mut all = BTreeMap::new();
+        let mut by_operation = BTreeMap::new();
         self.operations.each(|operation| {
-            all.insert(operation.name.clone(), Requests::of(operation));
+            by_operation.insert(operation.name.clone(), Requests::of(operation));
         });
-        all
+        by_operation
     }
 
     /// The durations of all guarded upstream calls since the start.
     pub(crate) fn upstream_durations(&self) -> Distribution {
         let mut sum = Distribution::default();
         self.operations.each(|operation| {
-            let own = Distribution::of(&operation.steps[TimedStep::Forward as usize]);
+            let durations = Distribution::of(&operation.steps[TimedStep::Forward as usize]);
             sum = match self.step_duration {
                 // All operations share one histogram.
-                StepDuration::Together(_) => own,
-                StepDuration::ByOperation(_) => sum.plus(own),
+                StepDuration::Together(_) => durations,
+                StepDuration::ByOperation(_) => sum.plus(durations),
             };
         });
         sum

@@ -1,5 +1,5 @@
-//! Gauges of the unknown outcomes in the store. They are built for each scrape, so that a group that has
-//! been settled disappears.
+//! Prometheus gauges of the records whose outcome is unknown. They are built for each scrape, so that the
+//! series of an operation and reason disappears when all its records have been resolved.
 
 use std::sync::atomic::AtomicU64;
 
@@ -22,9 +22,9 @@ pub(crate) struct UnknownGauges<'a> {
 }
 
 pub(super) fn registry(values: &UnknownGauges<'_>) -> Registry {
-    let mut to = Registry::with_prefix(PREFIX);
+    let mut registry = Registry::with_prefix(PREFIX);
     let keys: Labelled<Number, 2> = Registered::registered(
-        &mut to,
+        &mut registry,
         "unknown_keys",
         "Records in the store whose outcome is unknown, by operation and reason",
         ["operation", "reason"],
@@ -50,8 +50,8 @@ pub(super) fn registry(values: &UnknownGauges<'_>) -> Registry {
             values.is_complete.into(),
         ),
     ] {
-        let gauge: Number = Registered::registered(&mut to, name, help, []);
+        let gauge: Number = Registered::registered(&mut registry, name, help, []);
         gauge.set(value);
     }
-    to
+    registry
 }

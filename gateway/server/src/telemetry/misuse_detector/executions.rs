@@ -1,5 +1,5 @@
-//! The writes with a key that have reached the upstream recently, and whether one repeats another against
-//! the policy.
+//! Detects *missed retries*: writes that reach the upstream twice with the same key, although the policy was
+//! not meant to allow that. A table of a fixed size remembers digests of the recent writes.
 
 use std::time::{Duration, Instant};
 
@@ -54,7 +54,8 @@ pub(crate) struct RecordDigests {
 }
 
 impl ExecutedWrite {
-    /// `None` if this is another write than `first`, or if the policy has let it run again.
+    /// Why this write ran although it repeats `first`. `None` if it is a different write, or if the policy has
+    /// let it run again on purpose.
     fn repeats(&self, first: &Self) -> Option<RetryCause> {
         let has_same_body = self.body == first.body;
         match (first.record, self.record) {
@@ -62,12 +63,12 @@ impl ExecutedWrite {
             // A reload has repaired the route, or has given up the key on purpose.
             (_, Ok(_)) if self.generation != first.generation => None,
             (Err(cause), Ok(_)) => has_same_body.then_some(cause),
-            (Ok(first), Ok(own)) if own.key != first.key => {
+            (Ok(first), Ok(second)) if second.key != first.key => {
                 has_same_body.then_some(RetryCause::UnreadHeader)
             }
             // With the same caller, the store has decided: the key was freed, or had expired.
-            (Ok(first), Ok(own)) => (own.caller != first.caller
-                && own.fingerprint == first.fingerprint)
+            (Ok(first), Ok(second)) => (second.caller != first.caller
+                && second.fingerprint == first.fingerprint)
                 .then_some(RetryCause::OtherCaller),
         }
     }

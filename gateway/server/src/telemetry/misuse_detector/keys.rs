@@ -1,9 +1,13 @@
-//! What counts as a key of a write, and whether a key alone shows that two requests have one sender.
+//! Heuristics for the misuse detector, which warns about retries that the policy fails to protect.
+//!
+//! They recognise the headers that usually carry an idempotency key, a message id or a webhook signature. They
+//! also judge whether a key is so random that two requests with it must come from one sender.
 
 use http::HeaderName;
 
 use crate::base::headers::WANT_STATUS;
 
+// Options of `oncegate init` that write a policy for a sender of webhooks. Warnings quote them.
 const STANDARD: &str = "--api webhooks";
 const GITHUB: &str = "--api webhooks --sender github";
 const SHOPIFY: &str = "--api webhooks --sender shopify";
@@ -45,7 +49,7 @@ const SIGNATURES: [(&str, &str); 10] = [
 
 /// A shorter key never counts as random.
 const RANDOM_BYTES_MIN: usize = 16;
-/// How often digits and letters take turns in a random key, at least.
+/// A key is random if it changes between digits and letters at least this often.
 const RANDOM_TURNS_MIN: usize = 4;
 /// A key with so many digits other than 0 is random too. A counter or a time has fewer.
 const RANDOM_DIGITS_MIN: usize = 24;
@@ -77,8 +81,8 @@ pub(super) fn unquoted(value: &[u8]) -> &[u8] {
     }
 }
 
-/// Whether two callers would hardly choose this key both, as they would `1` or `order-2027-000001`. A
-/// derived key is equal for all callers, also one that an outer gateway has sent.
+/// Whether two callers are unlikely to both choose this key. They might both choose `1` or `order-2027-000001`.
+/// A derived key, such as one that an outer gateway has sent, never counts: it is equal for all callers.
 pub(super) fn is_random(key: &[u8]) -> bool {
     let is_uuid = |part: &[u8]| {
         let has_dashes =

@@ -70,8 +70,8 @@ impl MissedRetries {
             advice: String::new(),
         };
         let operation = &write.route.operation;
-        let mut all = self.0.lock();
-        let tally = all.entry((operation.clone(), cause)).or_insert_with(new);
+        let mut tallies = self.0.lock();
+        let tally = tallies.entry((operation.clone(), cause)).or_insert_with(new);
         if tally.last + KEPT_FOR <= now || (is_retry && !tally.is_retry) {
             *tally = new();
         } else if tally.is_retry && !is_retry {
@@ -83,7 +83,7 @@ impl MissedRetries {
         }
         if tally.count == 1 {
             let what = tally.what();
-            drop(all);
+            drop(tallies);
             // The log takes nothing from a request.
             tracing::warn!(%operation, cause = cause.as_str(), "a {what}; `oncegate status` says what to change");
         }
@@ -91,9 +91,9 @@ impl MissedRetries {
 
     /// One problem for each operation and cause.
     pub(crate) fn problems(&self, now: SystemTime) -> Vec<CurrentProblem> {
-        let all = self.0.lock();
+        let tallies = self.0.lock();
         let mut recent: Vec<_> =
-            all.iter().filter(|(_, finding)| finding.last + KEPT_FOR > now).collect();
+            tallies.iter().filter(|(_, finding)| finding.last + KEPT_FOR > now).collect();
         recent.sort_by_key(|((operation, cause), _)| (operation.as_str(), *cause));
         recent
             .iter()
@@ -137,7 +137,8 @@ impl Missed<'_> {
 
     fn advice(&self) -> String {
         let KeyedWrite { route, path, after_prefix, .. } = self.write;
-        // A sender's id needs the whole route of its recipe, which has no caller and keeps only a success.
+        // For a known sender of messages, adding a plugin is not enough. It needs the whole route that
+        // `oncegate init` writes for it (its *recipe*), which has no caller and stores only a success.
         let recipe = self.header.and_then(recipe_for);
         let is_misrouted = recipe.is_some() || route.guard.is_none();
         if let Some((meant, length)) = after_prefix.filter(|_| is_misrouted) {

@@ -1,4 +1,5 @@
-//! The digests by which a write is recognised when it comes again. They hold no key and no credential.
+//! The digests by which the misuse detector recognises a write that comes again, in order to warn about retries
+//! that were not protected. They hold no key and no credential.
 
 use std::sync::LazyLock;
 
@@ -40,10 +41,11 @@ pub(crate) struct WriteKeys {
 }
 
 pub(super) struct WriteKey {
-    /// Of the key alone.
+    /// The digest of the key alone.
     value: u64,
-    /// Of the key, the method and the URL. Two callers may both choose a key such as `17`, so that one also needs
-    /// the subject of a token. `None` without that: the retry cannot be recognised.
+    /// The digest of the key, the method and the URL. Two callers may both choose a key such as `17`, so for
+    /// such a key it also covers the subject of the request's JWT. `None` if there is no subject then: a retry
+    /// cannot be recognised.
     pub(super) request: Option<u64>,
     /// `None` for the key that a plugin has found.
     pub(super) header: Option<HeaderName>,
@@ -53,24 +55,24 @@ impl WriteKeys {
     /// `None` if the request has neither a key nor a signature.
     pub(crate) fn of(head: WriteHead<'_>) -> Option<Self> {
         let Parts { method, headers, .. } = head.parts;
-        let mut own = Self { keys: Default::default(), signature: None };
+        let mut write_keys = Self { keys: Default::default(), signature: None };
         if let Some(key) = head.found_key {
-            own.add(head.parts, key.as_bytes(), None);
+            write_keys.add(head.parts, key.as_bytes(), None);
         }
-        own.add_headers(head.parts, is_client_key);
+        write_keys.add_headers(head.parts, is_client_key);
         // An SDK gives an id to every call, also to a PUT or a DELETE, which is safe to repeat.
-        if own.keys[0].is_none()
+        if write_keys.keys[0].is_none()
             && !head.is_protected
             && matches!(*method, Method::POST | Method::PATCH)
         {
-            own.add_headers(head.parts, is_message_id);
+            write_keys.add_headers(head.parts, is_message_id);
             // Slack also signs the forms of its commands, which have no id.
             let is_json = |kind: &[u8]| kind.starts_with(b"application/json");
             if headers.get(header::CONTENT_TYPE).is_some_and(|kind| is_json(kind.as_bytes())) {
-                own.signature = headers.keys().find(|name| is_signature(name)).cloned();
+                write_keys.signature = headers.keys().find(|name| is_signature(name)).cloned();
             }
         }
-        (own.keys[0].is_some() || own.signature.is_some()).then_some(own)
+        (write_keys.keys[0].is_some() || write_keys.signature.is_some()).then_some(write_keys)
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &WriteKey> {
@@ -81,8 +83,8 @@ impl WriteKeys {
         self.iter().any(|known| known.value == digest_of(key))
     }
 
-    /// What shows that the sender expects protection, as the name of its header. The inner `None` is a key that a
-    /// plugin has found.
+    /// `Some` if a key or a signature shows that the sender expects protection. It has the name of that header,
+    /// or `None` for a key that a plugin has found.
     pub(super) fn expectation(&self) -> Option<Option<&HeaderName>> {
         let mut headers = self.iter().map(|key| key.header.as_ref());
         let key = headers.find(|header| header.is_none_or(is_client_key));

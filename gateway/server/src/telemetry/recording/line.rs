@@ -1,4 +1,5 @@
-//! One request as a line of JSON, in the format that `oncegate plugin` reads.
+//! Writes a request that `oncegate record` has captured as one line of JSON, with its secrets replaced by
+//! placeholders. `oncegate plugin` reads this format.
 
 use bytes::Bytes;
 use http::header::CONTENT_ENCODING;
@@ -50,7 +51,7 @@ struct RecordedAnswer {
 }
 
 impl LineWriter {
-    /// It remembers placeholders in at most `kept_bytes_max`.
+    /// `bodies` says whether the lines include bodies. At most `kept_bytes_max` are used to remember placeholders.
     pub(crate) fn new(bodies: bool, kept_bytes_max: usize) -> Self {
         Self { bodies, placeholders: Placeholders::new(kept_bytes_max) }
     }

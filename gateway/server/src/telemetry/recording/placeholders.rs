@@ -1,8 +1,10 @@
-//! Placeholders for secrets. Equal values get the same placeholder, and different values different
-//! ones. It has the format of its value, so that a plugin which checks the format accepts it.
+//! Placeholders that replace secrets in recorded requests. Equal values get the same placeholder, and different
+//! values different ones. A placeholder has the format of its value, so that a plugin which checks the format
+//! accepts it.
 //!
-//! A placeholder is computed from its value, so only digests are remembered, to avoid collisions. After the
-//! memory limit is reached, equal values still get the same placeholder, but two short new values may share one.
+//! A placeholder is computed from its value, so only digests need to be remembered, to avoid collisions. After
+//! the memory limit is reached, equal values still get the same placeholder, but two short new values may share
+//! one.
 
 use std::collections::{HashMap, HashSet};
 
@@ -39,7 +41,7 @@ impl Placeholders {
         self.given.len() * BYTES_PER_VALUE
     }
 
-    /// A JSON number stays one, so it keeps the `e` of its exponent.
+    /// The placeholder for `value`. That of a JSON number is a number too, so it keeps the `e` of an exponent.
     pub(super) fn of(&mut self, value: &str) -> String {
         if value.is_empty() {
             return String::new();
