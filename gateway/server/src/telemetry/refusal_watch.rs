@@ -1,7 +1,7 @@
-//! Notices that the gateway itself refuses much of its traffic, and says why.
+//! Reports the problem `traffic-refused` when the gateway itself refuses much of its traffic, and says why.
 //!
-//! Only valid guarded requests and trusted proxies count. So scanners and health checks neither raise the problem nor
-//! hide it.
+//! It compares the current counters with a sample from a minute ago. Only valid guarded requests and connections of
+//! trusted proxies count. So scanners and health checks neither raise the problem nor hide it.
 
 use std::array::from_fn;
 use std::collections::VecDeque;
@@ -21,12 +21,12 @@ pub(crate) const SAMPLE_EVERY: Duration = Duration::from_secs(5);
 const SAMPLES_MAX: usize = 12;
 /// Fewer refusals in that minute are not reported.
 const REFUSALS_MIN: u64 = 10;
-/// Refused requests are reported if they are at least one in so many.
+/// Refusals are reported only if at least one request in this many was refused.
 const REFUSED_ONE_IN: u64 = 10;
-/// All connections must be in use now, and in so many samples before.
+/// The connection limit is reported if it is reached now, and was also reached in this many of the latest samples.
 const FULL_SAMPLES_MIN: usize = 2;
 
-/// These say nothing about whether a valid guarded request is served.
+/// Outcomes that are not counted, because they say nothing about whether valid guarded requests are served.
 const IGNORED: [Outcome; 6] = [
     Outcome::Passed,
     Outcome::PassFailed,
@@ -42,7 +42,7 @@ struct RefusalCause {
     advice: &'static str,
 }
 
-/// Failures of plugins have their own problem.
+/// The outcomes that count as refusals. Failures of plugins are not here, because they are reported separately.
 const CAUSES: [RefusalCause; 4] = [
     RefusalCause {
         outcome: Outcome::AuthError,
@@ -67,8 +67,9 @@ const CAUSES: [RefusalCause; 4] = [
 ];
 
 pub(crate) struct RefusalWatch {
-    /// By [`CAUSES`].
+    /// The number of refused requests for each entry of [`CAUSES`].
     refused: [AtomicU64; CAUSES.len()],
+    /// The number of refused connections of trusted proxies.
     proxy_connections: AtomicU64,
     /// `listener.max_connections`
     connections_max: usize,
@@ -82,6 +83,7 @@ struct RefusalSample {
     requests: u64,
     refused: [u64; CAUSES.len()],
     proxy_connections: u64,
+    /// Whether all connections were in use when the sample was taken.
     is_full: bool,
 }
 
@@ -116,6 +118,8 @@ impl RefusalWatch {
         samples.push_back(self.read(metrics));
     }
 
+    /// The problem to report, if there is one. With `is_short_of_files`, the advice for too many connections is to
+    /// raise the limit on open files.
     pub(crate) fn problem(
         &self,
         metrics: &Metrics,
@@ -124,16 +128,16 @@ impl RefusalWatch {
         let samples = self.samples.lock();
         let before = samples.front()?;
         let now = self.read(metrics);
-        let mut found = Vec::from_iter(refused_requests(before, &now));
+        let mut findings = Vec::from_iter(refused_requests(before, &now));
         let closed = now.proxy_connections - before.proxy_connections;
         if closed >= REFUSALS_MIN {
-            found.push((
+            findings.push((
                 format!("In the last minute, it closed {closed} connections of a trusted proxy that had too many."),
                 "Raise `listener.max_connections_per_address`, and restart.",
             ));
         }
         if now.is_full && samples.iter().rev().take(FULL_SAMPLES_MIN).all(|sample| sample.is_full) {
-            found.push((
+            findings.push((
                 format!(
                     "All {} connections are in use, so new clients must wait.",
                     self.connections_max
@@ -144,20 +148,20 @@ impl RefusalWatch {
                 },
             ));
         }
-        if found.is_empty() {
+        if findings.is_empty() {
             return None;
         }
-        let (evidence, advice): (Vec<_>, Vec<_>) = found.into_iter().unzip();
+        let (evidence, advice): (Vec<_>, Vec<_>) = findings.into_iter().unzip();
         let evidence = format!("The gateway is refusing traffic. {}", evidence.join(" "));
         Some(CurrentProblem::new(Severity::Critical, "traffic-refused", evidence, advice.join(" ")))
     }
 
     fn read(&self, metrics: &Metrics) -> RefusalSample {
-        let all =
+        let totals =
             metrics.requests_by_operation().values().fold(Requests::default(), Requests::plus);
         let counted = Outcome::ALL.into_iter().filter(|outcome| !IGNORED.contains(outcome));
         RefusalSample {
-            requests: counted.map(|outcome| all.enforced(outcome)).sum(),
+            requests: counted.map(|outcome| totals.enforced(outcome)).sum(),
             refused: from_fn(|cause| self.refused[cause].load(Ordering::Relaxed)),
             proxy_connections: self.proxy_connections.load(Ordering::Relaxed),
             is_full: metrics.connections().open.get() >= self.connections_max as i64,
@@ -165,7 +169,8 @@ impl RefusalWatch {
     }
 }
 
-/// The evidence, and the advice for the most frequent cause.
+/// If enough requests were refused between the two samples, returns a sentence that says so, and the advice for the
+/// most frequent cause.
 fn refused_requests(before: &RefusalSample, now: &RefusalSample) -> Option<(String, &'static str)> {
     let counts: [u64; CAUSES.len()] = from_fn(|cause| now.refused[cause] - before.refused[cause]);
     let refused: u64 = counts.iter().sum();
@@ -173,9 +178,9 @@ fn refused_requests(before: &RefusalSample, now: &RefusalSample) -> Option<(Stri
     if refused < REFUSALS_MIN || refused * REFUSED_ONE_IN < requests {
         return None;
     }
-    let (RefusalCause { because, advice, .. }, most) =
+    let (RefusalCause { because, advice, .. }, top_count) =
         CAUSES.into_iter().zip(counts).max_by_key(|(_, count)| *count)?;
-    let mostly = if most < refused { "mostly " } else { "" };
+    let mostly = if top_count < refused { "mostly " } else { "" };
     let evidence = format!(
         "In the last minute, it refused {refused} of {requests} guarded requests, {mostly}because {because}."
     );

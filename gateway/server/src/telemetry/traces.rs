@@ -3,9 +3,9 @@
 //! The standard `OTEL_…` variables configure it. Without a collector, tracing is off, and a client's
 //! trace context passes through unchanged.
 //!
-//! Replays link to the executed request, whose context is stored as the header
-//! [`TRACE`](crate::base::headers::TRACE) of the answer. So tracing does not change the format of records,
-//! and neighbouring releases can read them.
+//! The span of a replay links to the request that was executed. That request's trace context is stored in the header
+//! [`TRACE`](crate::base::headers::TRACE) of the response. So tracing does not change the format of records,
+//! and the previous and the next release can read them.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -93,6 +93,7 @@ impl Traces {
 /// The span of one request.
 pub(crate) struct Trace {
     traces: Arc<Traces>,
+    /// The ids of `span`, which can be read here without its lock.
     own: SpanContext,
     span: Mutex<Span>,
 }
@@ -117,9 +118,9 @@ impl Trace {
     /// Links a replay to the executed request.
     pub(crate) fn link_to(&self, origin: &str) {
         let header = HashMap::from([("traceparent".to_owned(), origin.to_owned())]);
-        let first = self.traces.propagator.extract(&header).span().span_context().clone();
-        if first.is_valid() {
-            self.span().add_link(first, Vec::new());
+        let executed = self.traces.propagator.extract(&header).span().span_context().clone();
+        if executed.is_valid() {
+            self.span().add_link(executed, Vec::new());
         }
     }
 
@@ -138,8 +139,8 @@ impl Trace {
                 KeyValue::new("peer.service", upstream.to_owned()),
             ])
             .start_with_context(&self.traces.tracer, &parent);
-        let own = Context::new().with_remote_span_context(span.span_context().clone());
-        self.traces.propagator.inject_context(&own, &mut HeaderInjector(headers));
+        let call_context = Context::new().with_remote_span_context(span.span_context().clone());
+        self.traces.propagator.inject_context(&call_context, &mut HeaderInjector(headers));
         UpstreamSpan(span)
     }
 
@@ -186,19 +187,19 @@ impl UpstreamSpan {
     }
 }
 
-/// No status, or one of at least `bad`, marks the span as an error.
-fn set_status_attributes(span: &mut Span, status: Option<u16>, bad: u16) {
+/// Records the HTTP status. The span counts as an error if there is no status, or it is at least `error_status_min`.
+fn set_status_attributes(span: &mut Span, status: Option<u16>, error_status_min: u16) {
     if let Some(status) = status {
         span.set_attribute(KeyValue::new("http.response.status_code", i64::from(status)));
     }
-    if status.is_none_or(|status| status >= bad) {
+    if status.is_none_or(|status| status >= error_status_min) {
         let kind = status.map_or_else(|| "no-answer".to_owned(), |status| status.to_string());
         span.set_attribute(KeyValue::new("error.type", kind));
         span.set_status(Status::error(""));
     }
 }
 
-/// Runs the exporter's requests on the tokio runtime, which its own thread lacks.
+/// The exporter's HTTP client. It sends on the gateway's tokio runtime, because the exporter's thread has none.
 #[derive(Debug)]
 struct OnRuntime {
     client: HyperClient,

@@ -1,5 +1,7 @@
-//! Redacts recorded requests and answers. It replaces credentials, cookies and keys, recognised by
-//! their names, and what the policy declares confidential.
+//! Redacts the requests and responses that `oncegate record` captures for plugin authors.
+//!
+//! Each secret is replaced by a *placeholder*, a made-up value of the same format. Secrets are credentials, cookies
+//! and keys, which are recognised by their names, and whatever the policy declares confidential.
 
 use std::collections::HashSet;
 
@@ -40,8 +42,9 @@ const DEPTH_MAX: usize = 64;
 
 /// Redacts one request and its answers.
 pub(super) struct Redactor<'a> {
-    /// In lower case.
+    /// Further names that hold a secret according to the policy, in lower case.
     names: HashSet<String>,
+    /// The positions in a JSON body that the policy declares confidential.
     pointers: Vec<&'a JsonPointer>,
     /// The request's key, which is replaced wherever it occurs.
     key: Option<&'a str>,
@@ -78,6 +81,7 @@ impl<'a> Redactor<'a> {
         Self { names, pointers, key: key.map(Key::expose), placeholders }
     }
 
+    /// Whether a header, parameter or JSON field with this name holds a secret.
     fn is_name(&self, name: &str) -> bool {
         let name = name.to_lowercase();
         // A percent-encoded name could hide one of the words.
@@ -86,6 +90,7 @@ impl<'a> Redactor<'a> {
             || WORDS.iter().any(|word| name.contains(word))
     }
 
+    /// Whether `value` is the request's idempotency key, with or without quotes.
     fn is_key(&self, value: &str) -> bool {
         self.key.is_some_and(|key| key == value.trim_matches('"'))
     }
@@ -100,12 +105,13 @@ impl<'a> Redactor<'a> {
 
     /// All headers but `Content-Length`.
     pub(super) fn headers(&mut self, headers: &HeaderMap) -> Vec<(String, String)> {
-        let kept = headers.iter().filter(|(name, _)| **name != header::CONTENT_LENGTH);
-        kept.map(|(name, value)| {
-            let value = String::from_utf8_lossy(value.as_bytes());
-            (name.to_string(), self.header(name, &value))
-        })
-        .collect()
+        let recorded = headers.iter().filter(|(name, _)| **name != header::CONTENT_LENGTH);
+        recorded
+            .map(|(name, value)| {
+                let value = String::from_utf8_lossy(value.as_bytes());
+                (name.to_string(), self.header(name, &value))
+            })
+            .collect()
     }
 
     pub(super) fn header(&mut self, name: &HeaderName, value: &str) -> String {
@@ -155,7 +161,7 @@ impl<'a> Redactor<'a> {
             Some(_) | None => pair.to_owned(),
         });
         let first = pairs.next().unwrap_or_default();
-        pairs.fold(first, |all, pair| all + "&" + pair.as_str())
+        pairs.fold(first, |joined, pair| joined + "&" + pair.as_str())
     }
 
     /// Redacts a path and its parameters.
@@ -165,7 +171,7 @@ impl<'a> Redactor<'a> {
         params: &[(String, String)],
     ) -> (String, Vec<(String, String)>) {
         let mut segments: Vec<String> = path.split('/').map(str::to_owned).collect();
-        let mut kept = Vec::new();
+        let mut redacted_params = Vec::new();
         for (name, value) in params {
             let mut shown = value.clone();
             if self.is_name(name) || self.is_key(value) {
@@ -175,9 +181,9 @@ impl<'a> Redactor<'a> {
                     .filter(|part| *part == value)
                     .for_each(|part| part.clone_from(&shown));
             }
-            kept.push((name.clone(), shown));
+            redacted_params.push((name.clone(), shown));
         }
-        (segments.join("/"), kept)
+        (segments.join("/"), redacted_params)
     }
 
     /// A body that is neither JSON nor a form is replaced as a whole.
@@ -196,7 +202,8 @@ impl<'a> Redactor<'a> {
         }
     }
 
-    /// Redacts JSON, and keeps the spelling of all other values. `path` is the position of `text`.
+    /// Redacts JSON, and keeps the spelling of all other values. `path` is the position of `text` in the body.
+    /// `is_secret` says that `text` is the value of a secret field, or is inside one.
     fn json(
         &mut self,
         text: &str,
@@ -210,26 +217,26 @@ impl<'a> Redactor<'a> {
         }
         Ok(match text.as_bytes().first() {
             Some(&opener @ (b'{' | b'[')) => {
-                let mut all = String::from(char::from(opener));
+                let mut redacted = String::from(char::from(opener));
                 let mut count = 0_usize;
                 let is_object = opener == b'{';
                 json_text::children(text, |name, value| {
                     if count > 0 {
-                        all.push(',');
+                        redacted.push(',');
                     }
                     if is_object {
-                        all.push_str(&Value::from(name).to_string());
-                        all.push(':');
+                        redacted.push_str(&Value::from(name).to_string());
+                        redacted.push(':');
                     }
                     let is_secret = is_secret || is_object && self.is_name(name);
                     path.push(if is_object { name.to_owned() } else { count.to_string() });
-                    all.push_str(&self.json(value, path, is_secret)?);
+                    redacted.push_str(&self.json(value, path, is_secret)?);
                     path.pop();
                     count += 1;
                     Ok(())
                 })?;
-                all.push(if is_object { '}' } else { ']' });
-                all
+                redacted.push(if is_object { '}' } else { ']' });
+                redacted
             }
             Some(b'"') => {
                 let value: String = serde_json::from_str(text)?;
