@@ -1,22 +1,23 @@
 //! The PostgreSQL store, which many gateways can share. It needs PostgreSQL 14 or later.
 //!
-//! Everything is in one table ([`row`]), and SQL knows nothing of the protocol. Each call is a decision in Rust
-//! ([`records`]), which is written only if the row has not changed meanwhile ([`table`]). Calls share their
-//! statements ([`batch`]). The time is the database's ([`clock`]).
+//! Everything is in one table ([`row`]), and the SQL contains no protocol logic. Each call decides its change in Rust
+//! ([`records`]), and writes it only if the row has not changed meanwhile ([`table`]). Concurrent calls share SQL
+//! statements ([`batch`]). All times come from the database's clock ([`clock`]).
 //!
 //! # Durability
 //!
 //! A call succeeds after its commit, so it is as durable as the server's settings make it. The [`checks`] refuse
-//! settings that lose commits in a crash, and warn of standbys that lose them in a failover. Two things could
-//! still pass off an unreplicated write as confirmed: see [`connection`] and [`records`].
+//! settings that lose commits in a crash, and warn of standbys that lose them in a failover. In two more cases, an
+//! unreplicated write could be mistaken for a confirmed one. [`connection`] and [`records`] explain how they are
+//! handled.
 //!
 //! # When PostgreSQL is unavailable
 //!
 //! Calls fail at once, as not applied, while the [`monitor`] searches for the primary. If only writes fail,
 //! finished requests are still replayed.
 //!
-//! There are no channels. So a retry at another gateway gets a stream at its end, and waiting callers are woken
-//! by polling ([`watchers`]).
+//! This store has no Pub/Sub channels. So a retry at another gateway gets a streamed response only after the stream
+//! has ended, and waiting callers are woken by polling ([`watchers`]).
 
 mod batch;
 mod checks;
@@ -66,7 +67,7 @@ use crate::{
     RawRecord, RawStore, ScanFilter, Store, StoreFuture, Subscription, Watch, ledger,
 };
 
-/// The least time that a login or a check may take. A server that needs longer is given up.
+/// The lower bound of the timeout for a login or a check. A server that exceeds the timeout is given up.
 const LOGIN_TIMEOUT_MIN: Duration = Duration::from_secs(3);
 const HOUR: Duration = Duration::from_secs(3600);
 /// How many records of an import are under way at a time.
@@ -75,7 +76,7 @@ const IMPORT_STEP: usize = 1024;
 /// The settings of a [`PostgresStore`].
 #[derive(Clone, Debug)]
 pub struct PostgresConfig {
-    /// Its timeout is that of one call.
+    /// How to connect. The timeout in it applies to each call.
     pub database: Database,
     /// Gateways that share records must have the same one.
     pub namespace: String,
@@ -94,7 +95,7 @@ pub struct PostgresStore {
     table: Arc<Table>,
     monitor: Arc<Monitor>,
     watchers: Arc<Watchers>,
-    /// Dropping them ends them.
+    /// The background tasks. Dropping them ends them. Empty after `close`.
     tasks: Mutex<JoinSet<()>>,
 }
 
@@ -108,7 +109,7 @@ impl PostgresStore {
         let pool = Arc::new(Pool::new(database.timeout));
         let clock = Arc::new(DatabaseClock::new(config.clock));
         database.timeout = database.timeout.max(LOGIN_TIMEOUT_MIN);
-        // A URL that names its schema asks for a table there.
+        // If the URL sets `search_path`, the operator wants a table in that schema, even if another schema has one.
         let names_schema = database
             .connection
             .driver
@@ -217,10 +218,10 @@ impl PostgresStore {
     }
 }
 
-/// The page of an hour, which is kept for [`LEDGER_HOURS`] after `from`.
+/// The row content for a page of the ledger, which expires [`LEDGER_HOURS`] after `from`.
 fn page_content(page: &LedgerPage, from: Timestamp) -> Content {
-    let kept = Duration::from_secs(LEDGER_HOURS * HOUR.as_secs());
-    Content::expiring(Kind::Ledger, ledger::write(page).as_bytes(), from.after(kept))
+    let lifetime = Duration::from_secs(LEDGER_HOURS * HOUR.as_secs());
+    Content::expiring(Kind::Ledger, ledger::write(page).as_bytes(), from.after(lifetime))
 }
 
 fn read_page(text: Option<&[u8]>) -> LedgerPage {

@@ -1,7 +1,7 @@
-//! Collects calls while a statement is under way, and sends them as the next one.
+//! Batches calls to PostgreSQL: those that arrive while a statement is running are sent together as the next one.
 //!
-//! A statement costs PostgreSQL several times as much as a row in it. A call never waits for others to arrive.
-//! Reads have a queue of their own, so that they wait for no commit.
+//! A statement costs PostgreSQL several times as much as one more row in it. A call never waits for others to arrive.
+//! Reads have their own queue, so that they do not wait for commits.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,30 +18,31 @@ use super::row::{Key, Row};
 use super::statements::{Statements, WHOLE, Write};
 use crate::{Certainty, ErrorKind};
 
-/// Further calls are refused.
+/// The capacity of a queue. Further calls are refused.
 const QUEUED_CALLS_MAX: usize = 65_536;
 const BATCH_CALLS_MAX: usize = 256;
 /// A batch takes no further call once its values have this size.
 const BATCH_BYTES_MAX: usize = 1 << 20;
-/// After this time the next batch goes to another connection, without waiting for the one under way. Slow
-/// commits then overlap. With 2 ms, PostgreSQL needs about an eighth more processor time for the smaller batches.
+/// After this time the next batch goes to another connection, without waiting for the running one. Slow
+/// commits then overlap. With 2 ms, PostgreSQL needs about an eighth more CPU time for the smaller batches.
 const OVERTAKE_AFTER: Duration = Duration::from_millis(5);
 
-/// A row after a call.
+/// The result of a call: its row afterwards, and the database's time.
 #[derive(Debug)]
 pub(super) struct Seen {
     pub(super) at: Timestamp,
     pub(super) row: Arc<Row>,
-    /// Whether the row is this call's write.
+    /// Whether this call's write was applied. If not, `row` is what the database has instead.
     pub(super) is_written: bool,
 }
 
 struct Call {
     key: Key,
     write: Option<Write>,
-    /// It shares its statement with no other call.
+    /// Whether the call must get a statement to itself. That is for a retry after its batch has met a lock.
     is_alone: bool,
-    /// Set by whoever comes first: the batch that sends the call, or the caller that gives up.
+    /// Set by whoever comes first: the batch that sends the call, or the caller that gives up. If the caller is
+    /// first, the call is never sent, and so is certainly not applied.
     is_taken: Arc<AtomicBool>,
     reply: oneshot::Sender<Result<Seen, Failure>>,
 }
@@ -52,7 +53,7 @@ pub(super) struct CallQueue {
 }
 
 impl CallQueue {
-    /// Also returns the task that serves it.
+    /// Returns the queue, and the task that serves it. The caller must spawn that task.
     pub(super) fn new(
         access: Access,
         statements: Arc<Statements>,
@@ -61,7 +62,7 @@ impl CallQueue {
         (Self { access, calls }, serve(access, statements, queued))
     }
 
-    /// `write` is `None` in the queue for reads.
+    /// Queues a call, and waits for its result until `deadline`. `write` is `None` in the queue for reads.
     pub(super) async fn call(
         &self,
         key: Key,
@@ -90,22 +91,23 @@ impl CallQueue {
     }
 }
 
+/// Forms batches from the queue and sends them, until the queue is closed.
 async fn serve(access: Access, statements: Arc<Statements>, mut queued: mpsc::Receiver<Call>) {
-    let mut left_over = None;
+    let mut next_call = None;
     loop {
-        if left_over.is_none() {
-            left_over = queued.recv().await;
+        if next_call.is_none() {
+            next_call = queued.recv().await;
         }
-        if left_over.is_none() {
+        if next_call.is_none() {
             return;
         }
         let lease = statements.pool.lease(access).await;
         let mut batch = Vec::<Call>::new();
         let mut bytes = 0;
         let mut is_full = false;
-        while !is_full && let Some(call) = left_over.take().or_else(|| queued.try_recv().ok()) {
+        while !is_full && let Some(call) = next_call.take().or_else(|| queued.try_recv().ok()) {
             if call.is_alone && !batch.is_empty() {
-                left_over = Some(call);
+                next_call = Some(call);
                 break;
             }
             if call.reply.is_closed() || call.is_taken.swap(true, Ordering::AcqRel) {
@@ -130,7 +132,8 @@ async fn serve(access: Access, statements: Arc<Statements>, mut queued: mpsc::Re
     }
 }
 
-/// Of several writes to one row, only the first is sent. The others see its result, and decide again.
+/// Sends one batch, and replies to its calls. Of several writes to one row, only the first is sent. The others see
+/// its result, and decide again.
 async fn send(access: Access, statements: Arc<Statements>, lease: Lease, mut batch: Vec<Call>) {
     batch.sort_by_key(|call| call.key);
     let mut keys = Vec::with_capacity(batch.len());
@@ -154,13 +157,14 @@ async fn send(access: Access, statements: Arc<Statements>, lease: Lease, mut bat
     let (snapshot, version) = match result {
         Ok(found) => found,
         Err(failure) => {
-            // With one key, a second attempt alone would meet the same lock.
+            // Contention makes each call retry alone. With only one key, that retry would meet the same lock.
             let is_contention = failure.is_contention && keys.len() > 1;
             return fail(batch, &Failure { is_contention, ..failure });
         }
     };
     for call in batch {
         let row = snapshot.rows.get(&call.key).map(|(row, _)| Arc::clone(row)).unwrap_or_default();
+        // `write` was taken from the calls that were sent. A call that still has it was not sent.
         let is_written = call.write.is_none() && Some(row.version) == version;
         drop(call.reply.send(Ok(Seen { at: snapshot.at, row, is_written })));
     }

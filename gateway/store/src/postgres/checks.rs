@@ -1,4 +1,4 @@
-//! Checks that a server is safe for reservations, with what every user may read.
+//! Checks that a PostgreSQL server is safe for reservations. The checks need no special privileges.
 //!
 //! The checks run for each new connection and then every second, because a failover or an operator may change
 //! the result.
@@ -8,12 +8,15 @@ use std::time::Duration;
 use super::connection::{Connection, Failure, column, unexpected};
 use super::pool::WAITS_FOR_STANDBY;
 
-/// As `server_version_num`.
+/// PostgreSQL 14, in the format of `server_version_num`.
 const VERSION_MIN: i32 = 140_000;
 
-/// A commit of ours that has waited for a second shows a missing standby, if the user may see it; otherwise
-/// [`super::stalls`] does. A reader of logical changes is no standby. `anon` and `authenticated` are the roles
-/// of Supabase's Data API.
+/// The query for `Facts`. `Facts::read` gives each column its name.
+///
+/// - If a commit of ours has waited in `SyncRep` for about a second, a standby is missing. Not every user can see
+///   that wait. For the others, [`super::stalls`] detects it.
+/// - A subscriber of logical replication does not count as a standby.
+/// - `anon` and `authenticated` are the roles of Supabase's Data API.
 const FACTS: &str = "
 SELECT current_setting('server_version_num')::int, pg_is_in_recovery(),
   current_setting('transaction_read_only')::bool, current_setting('fsync')::bool,
@@ -50,10 +53,11 @@ pub(super) struct ServerRequirements {
     pub(super) durable: bool,
 }
 
-/// What a session takes from the defaults of its role and database when it logs in. It misses later changes.
+/// The settings that a session gets from its role and database at login. An open session does not see later changes
+/// of those defaults.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Session {
-    /// Where its `search_path` finds the table. Quoted for SQL.
+    /// The schema in which `search_path` finds the table, if it does. Quoted for SQL.
     pub(super) schema: Option<String>,
     pub(super) is_read_only: bool,
     pub(super) synchronous_commit: String,
@@ -68,23 +72,29 @@ pub(super) struct Facts {
     has_fsync: bool,
     has_full_page_writes: bool,
     has_autovacuum: bool,
+    /// `synchronous_standby_names` is not empty.
     names_standbys: bool,
     has_standbys: bool,
+    /// `synchronous_standby_names` contains `*`, and a logical subscriber is connected.
     subscriber_may_confirm: bool,
+    /// A commit is stuck because no synchronous standby confirms it.
     pub(super) waits_for_standby: bool,
     /// `None` without the table.
     is_table_logged: Option<bool>,
-    /// A restore adds it after the rows.
+    /// A restore from a dump adds the primary key only after the rows.
     has_primary_key: bool,
     has_privileges: bool,
+    /// The function `oncegate_write_1` exists.
     pub(super) has_function: bool,
+    /// That function is missing, and one for another format of the table exists.
     pub(super) has_later_function: bool,
     /// The roles of a public API that may use the table.
     public_roles: Option<String>,
     /// Quoted for SQL.
     user: String,
-    /// Tells two servers behind one address apart.
+    /// When the server started. This tells two servers behind one address apart.
     pub(super) started: String,
+    /// The server's time, in microseconds since 1970.
     pub(super) clock: i64,
 }
 
@@ -126,7 +136,7 @@ impl Facts {
         self.is_table_logged.is_some()
     }
 
-    /// Gives this user what the store needs.
+    /// The SQL that grants this user the privileges that the store needs.
     pub(super) fn grants(&self) -> String {
         let user = &self.user;
         let schema =
@@ -167,7 +177,7 @@ impl Facts {
         }
     }
 
-    /// For the operator. `was_synchronous` is whether commits have waited for a standby before.
+    /// The warnings for the operator. `was_synchronous` is whether replication was synchronous at an earlier check.
     pub(super) fn warnings(
         &self,
         requirements: ServerRequirements,
@@ -243,8 +253,8 @@ impl Facts {
         self.names_standbys && waits
     }
 
-    /// Names the setting that loses commits, and its remedy. A durable service can do without `fsync`, but it
-    /// cannot keep what is not yet in the log, or never will be.
+    /// If a setting loses commits in a crash, returns a message with its remedy. `durable` excuses only `fsync = off`:
+    /// no service can keep a commit that is not yet in the write-ahead log, or that is never written there.
     fn loses_commits(&self, requirements: ServerRequirements) -> Option<String> {
         let (cause, remedy) = if self.is_table_logged == Some(false) {
             ("an unlogged table", "run ALTER TABLE oncegate_store SET LOGGED")

@@ -1,9 +1,9 @@
-//! The database's clock, as far as this gateway can know it without asking.
+//! Estimates PostgreSQL's current time without a query.
 //!
-//! A first reservation is decided before it is sent, so it needs a time beforehand. Each reply carries the
-//! database's time, and the estimate runs on from there, a little behind. The machine's own date is never used.
-//! The database refuses a write whose time lies in its future, or too far back, so a wrong estimate costs
-//! only a second attempt.
+//! To save a round trip, the gateway decides a write before it has heard from the database, so it needs a time
+//! beforehand. Each reply carries the database's time, and the estimate advances from there, slightly behind.
+//! The machine's wall clock is never used. The database refuses a write whose time is in its future, or too far in
+//! its past, so a wrong estimate only costs a second attempt.
 
 use std::time::Instant;
 
@@ -16,7 +16,7 @@ use crate::Clock;
 const SLOWER_BY: u32 = 1000;
 
 pub(super) struct DatabaseClock {
-    /// The database's clock showed at least this time at that moment.
+    /// The database's clock had reached at least this `Timestamp` at this local `Instant`.
     anchor: Mutex<(Timestamp, Instant)>,
     /// A manual clock replaces the database's, in tests.
     manual: Clock,
@@ -32,18 +32,20 @@ impl DatabaseClock {
         self.manual.manual_now().unwrap_or_else(|| estimate(*self.anchor(), Instant::now()))
     }
 
-    /// Takes the time from the reply to a statement that was sent at `sent`, and returns it.
+    /// Corrects the estimate with the database's time `micros`, from the reply to a statement that was sent at `sent`.
+    /// Returns that time.
     pub(super) fn observe(&self, sent: Instant, micros: i64) -> Timestamp {
         let time = Timestamp(micros.try_into().unwrap_or(0));
         let received = Instant::now();
         let mut anchor = self.anchor();
+        // The database read its clock between `sent` and `received`. Re-anchor only if the estimate contradicts that.
         if time > estimate(*anchor, received) || time < estimate(*anchor, sent) {
             *anchor = (time, received);
         }
         self.manual.manual_now().unwrap_or(time)
     }
 
-    /// The times between which the database may apply a write, as its parameters.
+    /// The SQL parameters for the period in which the database may apply a write. With a manual clock, it has no limit.
     pub(super) fn window(&self, not_before: Timestamp, not_after: Timestamp) -> [i64; 2] {
         match self.manual.manual_now() {
             Some(_) => [0, i64::MAX],

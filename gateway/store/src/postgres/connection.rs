@@ -1,11 +1,11 @@
-//! One connection, and what its errors mean.
+//! One connection to PostgreSQL, and the classification of its errors.
 //!
-//! Nothing outlives a transaction, so a pooler in transaction mode can be in between: statements are unnamed,
+//! No state outlives a transaction, so the store works behind a pooler in transaction mode: statements are unnamed,
 //! and settings are `SET LOCAL`. A whole transaction is sent at once, and costs one round trip.
 //!
-//! **A commit is never cancelled.** While it waits for a synchronous standby, PostgreSQL would answer a
-//! cancellation with success and a warning, although only the primary has the write. Somebody else may cancel
-//! it all the same, so a write that draws any warning has failed, and may have been applied.
+//! **The gateway never cancels a commit.** If a commit is cancelled while it waits for a synchronous standby,
+//! PostgreSQL reports success with a warning, although only the primary has the write. Somebody else may still cancel
+//! it. So a write that gets any warning counts as failed, and as maybe applied.
 
 use std::time::Duration;
 
@@ -43,7 +43,7 @@ pub(super) struct Failure {
     pub(super) kind: ErrorKind,
     pub(super) certainty: Certainty,
     pub(super) message: String,
-    /// Another transaction was in the way, maybe of one row only.
+    /// The statement conflicted with another transaction, possibly over only one of its rows.
     pub(super) is_contention: bool,
 }
 
@@ -60,18 +60,22 @@ impl Failure {
         Self::new(ErrorKind::TimedOut, certainty, "PostgreSQL did not respond in time")
     }
 
-    /// `certainty` counts unless the server says that it has rolled the statement back.
+    /// Classifies an error by its SQLSTATE. `certainty` applies unless the server has rolled the statement back.
     fn of(error: tokio_postgres::Error, certainty: Certainty) -> Self {
         let refusal = error.as_db_error();
         let is_rolled_back =
             refusal.is_some_and(|refusal| refusal.parsed_severity() == Some(Severity::Error));
         let code = refusal.map_or("", |refusal| refusal.code().code());
         let is_in = |prefixes: &[&str]| prefixes.iter().any(|prefix| code.starts_with(prefix));
+        // 55P03: lock not available. Class 40: transaction rollback, such as a deadlock.
         let is_contention = is_in(&["55P03", "40"]);
-        // Never `Corrupt` or `Locked`, which the gateway takes for the state of a record or for a move.
+        // Never `Corrupt` or `Locked`, which the gateway would mistake for an unreadable record or a store being moved.
         let kind = match () {
+            // Insufficient resources, a program limit, or a read-only transaction.
             () if is_in(&["53", "54", "25006"]) => ErrorKind::Refused,
+            // Invalid authorization, or insufficient privilege.
             () if is_in(&["28", "42501"]) => ErrorKind::Denied,
+            // 57014: the statement was cancelled, as by `statement_timeout`.
             () if is_contention || is_in(&["57014"]) => ErrorKind::TimedOut,
             () => ErrorKind::Unavailable,
         };
@@ -88,7 +92,7 @@ impl From<Failure> for Error {
 
 pub(super) struct Connection {
     opened: Opened,
-    /// A transaction has been sent, and has not ended.
+    /// A transaction was sent and has not ended, so the connection must not be used again.
     is_busy: bool,
 }
 
@@ -129,6 +133,7 @@ impl Connection {
         if let Some(level) = synchronous_commit {
             begin.extend(["; SET LOCAL synchronous_commit = '", level, "'"]);
         }
+        // Discard a warning from an earlier statement.
         self.opened.warning.take();
         self.is_busy = true;
         // The driver sends a request when it is first polled, and this macro polls in order. After an error,
@@ -179,8 +184,11 @@ async fn within<T>(limit: Duration, step: impl Future<Output = T>) -> Result<T, 
     timeout(limit, step).await.map_err(|_| Failure::timed_out(Certainty::MaybeApplied))
 }
 
-/// The database's own defaults must not matter: a write must see what was committed while it waited for a lock,
-/// and the warning of a cancelled commit must be sent. A plan without an index comes from stale statistics.
+/// The SQL that begins a transaction, and overrides the defaults of the database that could do harm.
+///
+/// `READ COMMITTED` lets a write see what was committed while it waited for a lock. `client_min_messages` ensures that
+/// the warning of a cancelled commit is sent. Sequential and bitmap scans are off, because the planner would choose
+/// them only with stale statistics.
 fn begin(limit: Duration) -> String {
     let lock_limit = (limit / 4).as_millis().max(1);
     let limit = limit.as_millis().max(1);

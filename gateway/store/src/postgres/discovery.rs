@@ -1,4 +1,4 @@
-//! Asks the servers of the URL, and chooses one.
+//! Queries the PostgreSQL servers that the store's URL lists, and chooses the primary to use.
 //!
 //! A former primary lacks the records since the failover, so it must not be chosen. A primary and its
 //! standbys share one system identifier, and each promotion raises their timeline number. So a server below
@@ -110,12 +110,13 @@ impl Survey {
     pub(super) async fn take(
         database: Database,
         known: Option<(String, Lineage)>,
-        own: OwnWrites,
+        own_writes: OwnWrites,
     ) -> Self {
         let servers = &database.connection.servers;
-        let answers =
-            join_all(servers.iter().map(|server| ask(&database, server, known.as_ref(), &own)))
-                .await;
+        let answers = join_all(
+            servers.iter().map(|server| ask(&database, server, known.as_ref(), &own_writes)),
+        )
+        .await;
         let mut survey = Self { candidates: Vec::new(), failures: Vec::new() };
         for (server, answer) in servers.iter().zip(answers) {
             match answer {
@@ -178,7 +179,9 @@ impl Survey {
 
     fn drop_replaced(&mut self, timelines: &mut Timelines) {
         self.candidates.iter().for_each(|candidate| timelines.observe(candidate.lineage));
-        for replaced in self.candidates.extract_if(.., |one| timelines.has_replaced(one.lineage)) {
+        for replaced in
+            self.candidates.extract_if(.., |candidate| timelines.has_replaced(candidate.lineage))
+        {
             self.failures.push(format!(
                 "{} is a former primary, which lacks the records since the last promotion. Bring the promoted \
                  server back, or see \"Failover\" in docs/operations/postgres.md",
@@ -208,7 +211,7 @@ impl Timelines {
         lineage
             .timeline
             .zip(self.0.get(&lineage.system))
-            .is_some_and(|(own, highest)| own < *highest)
+            .is_some_and(|(timeline, highest)| timeline < *highest)
     }
 }
 
@@ -225,19 +228,19 @@ pub(super) async fn connect(
 /// latest records. Next comes the higher timeline. Last comes the order in the URL, so that starting
 /// gateways of all releases choose the same server.
 fn fittest(candidates: Vec<Candidate>, last: Lineage) -> Option<Candidate> {
-    let was_used = |one: &Candidate| last.system.is_some() && one.lineage.system == last.system;
+    let was_used =
+        |candidate: &Candidate| last.system.is_some() && candidate.lineage.system == last.system;
     // `max_by_key` returns the last of equal items, and the first is wanted.
-    candidates
-        .into_iter()
-        .rev()
-        .max_by_key(|one| (one.fitness(), was_used(one), one.lineage.timeline))
+    candidates.into_iter().rev().max_by_key(|candidate| {
+        (candidate.fitness(), was_used(candidate), candidate.lineage.timeline)
+    })
 }
 
 async fn ask(
     database: &Database,
     server: &Server,
     known: Option<&(String, Lineage)>,
-    own: &OwnWrites,
+    own_writes: &OwnWrites,
 ) -> Result<Candidate, Failure> {
     let (mut connection, facts) = connect(database, server).await?;
     let mut lineage = match known {
@@ -249,7 +252,7 @@ async fn ask(
         },
     };
     if lineage.timeline.is_some()
-        && own.are_copied_to(lineage, &mut connection, database.timeout).await?
+        && own_writes.are_copied_to(lineage, &mut connection, database.timeout).await?
     {
         lineage.timeline = None;
     }

@@ -1,4 +1,6 @@
-//! Reads many rows in small steps, in the order of their keys. No step holds up vacuum for long.
+//! Lists and exports the rows of the PostgreSQL store.
+//!
+//! It reads in small steps, in the order of the primary key, so that no statement holds up vacuum for long.
 
 use std::time::Duration;
 
@@ -25,7 +27,7 @@ SELECT key, name FROM oncegate_store
 WHERE kind = ANY ($1) AND namespace = $2 AND value IS NOT NULL AND ($3 IS NULL OR key > $3)
 ORDER BY key LIMIT $4";
 
-/// The next names of these kinds. Fewer than `count` are the last.
+/// The keys and names of up to `count` rows of these kinds that follow `after`. A shorter result means the end.
 async fn names(
     table: &Table,
     kinds: &[Kind],
@@ -46,20 +48,21 @@ async fn names(
     rows.iter().map(|row| Ok((column(row, 0)?, column(row, 1)?))).collect()
 }
 
-/// What `parse` makes of the names of all rows of these kinds.
+/// The names of all rows of these kinds, converted by `parse`. Names that it rejects are skipped.
 pub(super) async fn all_names<T>(
     table: &Table,
     kinds: &[Kind],
     parse: impl Fn(Vec<u8>) -> Option<T>,
 ) -> Result<Vec<T>, Error> {
-    let mut all = Vec::new();
+    let mut parsed = Vec::new();
     let mut after = None;
     loop {
         let step = names(table, kinds, after, NAMES_STEP).await?;
+        // Only a full step has this index, and only then can more rows follow.
         after = step.get(NAMES_STEP - 1).map(|(key, _)| *key);
-        all.extend(step.into_iter().filter_map(|(_, name)| parse(name)));
+        parsed.extend(step.into_iter().filter_map(|(_, name)| parse(name)));
         if after.is_none() {
-            return Ok(all);
+            return Ok(parsed);
         }
     }
 }
@@ -79,7 +82,7 @@ pub(super) async fn list(
     };
     let mut records = Vec::new();
     let count = bounds.limit.clamp(READ_STEP, NAMES_STEP);
-    let part = |records, after: Option<Key>| {
+    let partial_listing = |records, after: Option<Key>| {
         Ok(Listing { records, next: Some(hex(&after.map_or([0; 16], |key| key.0))) })
     };
     loop {
@@ -91,7 +94,7 @@ pub(super) async fn list(
             }
             for ((key, name), seen) in chunk.iter().zip(try_join_all(reads).await?) {
                 if records.len() >= bounds.limit {
-                    return part(records, after);
+                    return partial_listing(records, after);
                 }
                 after = Some(*key);
                 let live = seen.row.record().and_then(|stored| stored.as_of(seen.at));
@@ -104,7 +107,7 @@ pub(super) async fn list(
             return Ok(Listing { records, next: None });
         }
         if bounds.is_late() {
-            return part(records, after);
+            return partial_listing(records, after);
         }
     }
 }

@@ -1,8 +1,11 @@
-//! Follows the primary, keeps the pool filled, and checks the server every second.
+//! The background task of the PostgreSQL store: it follows the primary, fills the pool, and checks the server every
+//! second.
 //!
-//! It has a connection of its own, which only reads once the table exists. So it can tell a server that is gone
-//! from one whose writes wait. An open connection shows neither a promotion elsewhere nor a changed default of
-//! the database. So the monitor also asks all servers on new connections, every few seconds.
+//! It has its own connection, which only reads once the table exists. So it can tell a server that is gone
+//! from one whose writes are blocked. An open connection shows neither a promotion elsewhere nor a changed default of
+//! the database. So every few seconds the monitor also takes a *survey*: it queries all servers on new connections.
+//!
+//! A *link* is the pool's set of connections to one server. Each change of server begins a new link.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -24,26 +27,27 @@ use crate::backoff::ReconnectDelay;
 
 /// The least time between two checks, however many calls fail.
 const CHECK_GAP_MIN: Duration = Duration::from_millis(50);
-/// How often all servers are asked while writes work. Each time costs a login at each.
+/// The interval between surveys while writes work. Each survey costs a login at every server.
 const SURVEY_EVERY: Duration = Duration::from_secs(5);
 
 pub(super) struct Monitor {
-    /// Its timeout is that of a login, and of a check.
+    /// How to connect. The timeout in it applies to each login and each check.
     pub(super) database: Database,
     pub(super) requirements: ServerRequirements,
     pub(super) schema: Schema,
     pub(super) pool: Arc<Pool>,
     pub(super) clock: Arc<DatabaseClock>,
-    /// That of the next write.
+    /// The row version that the next write will get.
     pub(super) next_version: Arc<AtomicI64>,
     /// How many links have been in use.
     pub(super) links: AtomicU64,
 }
 
-/// What the monitor has seen on all its links.
+/// What the monitor remembers when it changes servers or reconnects.
 #[derive(Default)]
 struct Past {
     timelines: Timelines,
+    /// The system and timeline of the server that was used last.
     last: Lineage,
     own_writes: OwnWrites,
     was_synchronous: bool,
@@ -54,7 +58,8 @@ enum Filling {
     Complete,
     /// With the reason.
     Incomplete(String),
-    /// A new session differs from the monitor's, which then speaks for nobody.
+    /// A new session has other settings than the monitor's, so the monitor's checks no longer apply to the pool.
+    /// Holds the new connection, which replaces the monitor's.
     Outdated(Box<Candidate>),
 }
 
@@ -67,7 +72,7 @@ impl Monitor {
             let began = Instant::now();
             let links = self.links.load(Ordering::Relaxed);
             let problem = self.serve(&mut past).await;
-            // Whoever opens the store reports the result of the first attempt.
+            // The first failure is not logged here, because the code that opens the store reports it.
             let is_news = last_problem.as_ref().is_some_and(|last| *last != problem);
             if is_news || self.links.load(Ordering::Relaxed) > links {
                 tracing::error!(problem, "PostgreSQL cannot be used");
@@ -79,7 +84,7 @@ impl Monitor {
         }
     }
 
-    /// Uses the best server, and then each better one. Returns why that has ended.
+    /// Uses the best server, and switches whenever a better one appears. Returns the problem that ends this.
     async fn serve(&self, past: &mut Past) -> String {
         past.timelines.forget_unidentified();
         let mut next = Survey::take(self.database.clone(), None, past.own_writes.clone())
@@ -93,9 +98,10 @@ impl Monitor {
         }
     }
 
-    /// Uses one server until there is a better one, its new sessions differ, or there is a problem.
+    /// Uses one server. Returns its successor when there is a better server, or when new sessions have other settings.
     async fn follow(&self, mut current: Candidate, past: &mut Past) -> Result<Candidate, String> {
         let link = self.pool.new_link();
+        // What was last logged. `None` until this link is in use.
         let mut reported = None;
         let mut writers = Writers::default();
         // A survey has its own task, because a silent host must not delay the checks.
@@ -105,8 +111,9 @@ impl Monitor {
         let mut second_primary = None;
         let mut second_table = self.schema.second_table_warning(&mut current.connection).await;
         loop {
-            // Until this link is reported, writes take the former one, if there is one. This comes before the
-            // check, which fails when the server has stopped: its last writes count too.
+            // Record which row versions were written to this server. Until this link is in use, writes still go to the
+            // previous link, if there was one. Do this before `inspect`, which fails when the server has stopped,
+            // because the last writes to that server count too.
             if reported.is_some() || self.links.load(Ordering::Relaxed) == 0 {
                 past.own_writes.note(current.lineage, self.next_version.load(Ordering::Relaxed));
             }
@@ -168,7 +175,8 @@ impl Monitor {
         }
     }
 
-    /// Logs what has changed.
+    /// Logs the connection and the new warnings. `before` is the previous report for this link. Without one, this
+    /// also counts the link.
     fn report(
         &self,
         server: &Server,

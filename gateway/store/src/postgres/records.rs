@@ -1,8 +1,8 @@
-//! What each call decides for the row of a record. The transitions are those of `oncegate-core`.
+//! Decides what a call writes to a record's row in PostgreSQL. The state transitions come from `oncegate-core`.
 //!
-//! A row that can be read may still be missing on the standby: its commit was cancelled while it waited, or the
-//! server has restarted. So a call that needs a confirmation writes the row again, even if it changes nothing.
-//! The standby receives writes in order, so that commit confirms the earlier one too.
+//! A row that is readable on the primary may still be missing on the standby, because its commit was cancelled while
+//! it waited, or because the server has restarted. So a call whose result must survive a failover writes the row
+//! again, even if it changes nothing. The standby receives writes in order, so this commit confirms the earlier one.
 
 use oncegate_core::{Event, Next, ReserveVerdict, Timestamp, Verdict};
 
@@ -25,7 +25,8 @@ pub(super) fn apply<E: Confirmed>(
     let proceeds = matches!(verdict, Verdict::Reserve(ReserveVerdict::Proceed { .. }));
     let verdict = E::verdict(verdict);
     let new_label = new_label.filter(|_| proceeds);
-    // A release may overtake its reservation, which is on another connection. Its write makes that one fail.
+    // A release always writes, because it may overtake its own reservation on another connection. The write changes
+    // the row's version, so that the late reservation fails.
     let must_write = event.confirm(&verdict) != Confirm::Nothing
         || matches!(wrapped, Event::Release(_))
         || new_label.is_some_and(|label| label != row.label);
@@ -50,7 +51,7 @@ pub(super) fn erase(now: Timestamp, row: &Row, erase: Erase) -> Decision<bool> {
     }
 }
 
-/// Replaces an expired record by its marker, so that its answer is gone.
+/// Removes an expired record and its response. If the route refuses expired keys, a marker takes the record's place.
 pub(super) fn expire(now: Timestamp, row: &Row) -> Decision<()> {
     let content = match row.record() {
         Some(StoredRecord::Readable(record)) if !record.is_expired(now) => None,
@@ -58,7 +59,7 @@ pub(super) fn expire(now: Timestamp, row: &Row) -> Decision<()> {
             Some(marker) => Content::record(&marker, Vec::new()),
             None => Content::removed(Kind::Record),
         }),
-        // Nobody knows when it ends, so it is not looked at again.
+        // Its expiry is not known. Write it back as never expiring, so that the sweep does not find it again.
         Some(StoredRecord::Unreadable) => {
             row.value.clone().map(|bytes| Content::encoded(bytes, None, row.label.clone()))
         }
@@ -67,7 +68,8 @@ pub(super) fn expire(now: Timestamp, row: &Row) -> Decision<()> {
     (content, ())
 }
 
-/// The same content again. An unreadable record is left to the release that wrote it.
+/// Content that writes the row again without changing the record. An unreadable record is not written, because it may
+/// belong to a newer version of the gateway.
 fn unchanged(stored: Option<&StoredRecord>, label: &[u8]) -> Option<Content> {
     match stored {
         None => Some(Content::removed(Kind::Record)),

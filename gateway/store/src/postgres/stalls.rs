@@ -1,8 +1,9 @@
-//! Tells a commit that waits for a standby from a connection that has gone silent.
+//! Finds out why a write to PostgreSQL is overdue: its commit may be waiting for a standby, or its connection may
+//! have gone silent.
 //!
-//! `pg_stat_activity` shows such a wait sooner, but not to every user: not to a login that acts as a group role.
-//! Everybody may read `pg_locks`. A write that has outlived its `statement_timeout` and still holds its lock can
-//! only be in its commit.
+//! `pg_stat_activity` shows such a wait sooner, but hides it from some users, such as a login that acts as a group
+//! role. So this module reads `pg_locks`, which everybody may read. A write that has outlived its `statement_timeout`
+//! and still holds its lock on the table can only be in its commit.
 
 use std::time::Duration;
 
@@ -18,7 +19,7 @@ WHERE relation = to_regclass('oncegate_store') AND mode = 'RowExclusiveLock' AND
 pub(super) struct Writers(Vec<String>);
 
 impl Writers {
-    /// Whether one of them has still not ended.
+    /// Whether a transaction that was writing at the last check is still running. Remembers the current ones.
     pub(super) async fn are_stalled(
         &mut self,
         connection: &mut Connection,

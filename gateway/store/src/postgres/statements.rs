@@ -1,5 +1,7 @@
-//! The two statements of the request path: read rows, and replace rows that have not changed. Each takes many
-//! keys, and returns the database's time.
+//! The two SQL statements that requests use: one reads rows, and one replaces rows that have not changed.
+//!
+//! Each takes many keys. Its result has one more row, without a key, which carries the database's time in the column
+//! for the version.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,10 +16,11 @@ use super::connection::{Failure, Parameter, column, unexpected};
 use super::pool::{Lease, Pool};
 use super::row::{Content, Key, Row};
 
-/// More than PostgreSQL keeps in one value.
+/// A `bytes_max` that reads whole values: PostgreSQL cannot store a value of this size.
 pub(super) const WHOLE: usize = 1 << 30;
 
-/// The last row is as that of `oncegate_write_1`. Its number is 1 on a standby, to which a pooler may have turned.
+/// Returns key, version, value, label and the value's length, in the same columns as `oncegate_write_1`. In the row
+/// without a key, the last column is 1 if the server is a standby, to which a pooler may have switched.
 const READ: &str = "
 SELECT key, version, substring(value FOR $2), label, coalesce(length(value), 0)
 FROM oncegate_store WHERE key = ANY ($1)
@@ -34,7 +37,7 @@ pub(super) struct Write {
     /// The version that the row must have. 0 stands for no row.
     pub(super) old_version: i64,
     pub(super) content: Content,
-    /// The time that the content was decided for.
+    /// The time that the caller assumed when it decided on the content. The write is not applied before it.
     pub(super) now: Timestamp,
     pub(super) not_after: Timestamp,
 }
@@ -42,7 +45,7 @@ pub(super) struct Write {
 /// Rows, as they were at one time.
 pub(super) struct Snapshot {
     pub(super) at: Timestamp,
-    /// Each with the length of its whole value.
+    /// Each row with the length of its whole value, which may have been read only in part. After a write, that is 0.
     pub(super) rows: HashMap<Key, (Arc<Row>, usize)>,
 }
 
@@ -84,13 +87,13 @@ impl Statements {
             writes.iter().map(part).collect()
         }
 
-        // Odd, and so never 0.
+        // Versions are odd, and so never 0, which stands for no row.
         let version = self.next_version.fetch_add(2, Ordering::Relaxed) | 1;
         let [not_before, not_after] = self.clock.window(
             writes.iter().map(|write| write.now).max().unwrap_or(Timestamp(0)),
             writes.iter().map(|write| write.not_after).min().unwrap_or(Timestamp(0)),
         );
-        let (mut snapshot, written) = {
+        let (mut snapshot, written_count) = {
             let parameters: [Parameter<'_>; 12] = [
                 (&not_before, Type::INT8),
                 (&not_after, Type::INT8),
@@ -107,11 +110,11 @@ impl Statements {
             ];
             self.run(lease, self.pool.timeout, WRITE, &parameters).await?
         };
-        // Only the count or our version shows a write. A key without a row in the reply was not written: its
-        // insert may have met a row that is gone again.
+        // A row was written if all rows were, or if the reply shows it with our version. A key that is missing from
+        // the reply was not written: its insert may have conflicted with a row that has been deleted since.
         for (key, Write { content, .. }) in keys.iter().zip(writes) {
             let has_our_version = |(row, _): &(Arc<Row>, usize)| row.version == version;
-            if written == keys.len() || snapshot.rows.get(key).is_some_and(has_our_version) {
+            if written_count == keys.len() || snapshot.rows.get(key).is_some_and(has_our_version) {
                 let row = Row { version, value: content.value, label: content.label };
                 snapshot.rows.insert(*key, (Arc::new(row), 0));
             }
@@ -119,7 +122,8 @@ impl Statements {
         Ok((snapshot, version))
     }
 
-    /// Also returns the number in the last row.
+    /// Runs either statement. Also returns the last column of the row without a key: after a read it says whether the
+    /// server is a standby, and after a write it is the number of written rows.
     async fn run(
         &self,
         lease: Lease,

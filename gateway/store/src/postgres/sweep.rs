@@ -1,6 +1,7 @@
-//! Deletes expired rows in small steps. No verdict depends on it, because expiry is decided at reading.
+//! Deletes expired rows from PostgreSQL in small steps. This only frees space: every read checks the expiry itself.
 //!
-//! An advisory lock lets one gateway at a time take a step. A step waits for no row.
+//! On a route that refuses expired keys, the record is not deleted but replaced by a *marker*, without its response.
+//! An advisory lock lets only one gateway at a time run a step. A step skips rows that are locked.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -23,8 +24,9 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(20);
 /// How many records become markers at a time. Each may have a large answer.
 const MARKERS_STEP: usize = 32;
 
-/// The lock's first number is "once" in ASCII. Rows of other namespaces are deleted too, unless they need a
-/// marker.
+/// Deletes due rows. Returns how many were due, and the names of those that need a marker instead.
+///
+/// The lock's first number is "once" in ASCII. Rows of other namespaces are deleted too, unless they need a marker.
 const STEP: &str = "
 WITH due AS (
   SELECT ctid, has_marker, name FROM oncegate_store
@@ -69,7 +71,7 @@ pub(super) async fn sweep(table: &Table) -> Result<u64, Error> {
 async fn step(table: &Table) -> Result<i64, Error> {
     let statements = &table.statements;
     let namespace = table.namespace();
-    // Not the estimate, which is ahead after the database's clock was set back.
+    // Read the database's time. The estimate would be ahead if the database's clock has been set back.
     let lease = statements.pool.lease(Access::Read).await?;
     let now = statements.read(lease, statements.pool.timeout, &[], 0).await?.at;
     let kinds = Kind::ALL.map(Kind::code).to_vec();

@@ -1,4 +1,5 @@
-//! Changes one row atomically: decide in Rust, then write if the row is still the same.
+//! Changes one row in PostgreSQL atomically, by compare-and-swap: decide in Rust, then write if the row's version is
+//! still the same.
 //!
 //! The first attempt guesses the row, to save a round trip: it is what this gateway wrote last, or else there
 //! is none. If the guess is wrong, the write returns the real row, and the decision is made again. So a first
@@ -20,7 +21,7 @@ use crate::{Certainty, Error, ErrorKind};
 
 /// The memory for guesses. When it is full, all are forgotten.
 const GUESSES_BYTES_MAX: usize = 16 << 20;
-/// What a guess takes beside its value and label.
+/// The memory that a guess needs in addition to its value and label.
 const GUESS_OVERHEAD_BYTES: usize = 160;
 pub(super) const NO_DEADLINE: Timestamp = Timestamp(u64::MAX);
 
@@ -34,7 +35,7 @@ pub(super) struct Table {
     guesses: Mutex<Guesses>,
 }
 
-/// Rows that will probably be written again: running records, and values that are no records.
+/// A cache of rows that will probably be written again: records with an open outcome, and rows other than records.
 #[derive(Default)]
 struct Guesses {
     rows: HashMap<Key, Arc<Row>>,
@@ -78,8 +79,11 @@ impl Table {
         let delay_max = WRITE_DELAY_MAX.min(2 * timeout);
         let mut row = self.guesses().rows.get(&key).cloned().unwrap_or_default();
         let mut now = self.statements.clock.estimate();
+        // True until `row` has come from the database.
         let mut is_guess = true;
+        // Whether the write must be sent without other calls.
         let mut is_alone = false;
+        // Set if the database has refused a write that was based on a guess.
         let mut refusal = None::<Failure>;
         loop {
             if now > not_after {
@@ -88,10 +92,14 @@ impl Table {
                 return Err(Error::new(ErrorKind::TimedOut, Certainty::MaybeApplied, why));
             }
             let seen = match (decide(now, &row), refusal.take()) {
+                // The real row needs no write.
                 ((None, result), _) if !is_guess => return Ok(result),
+                // The real row needs a write too, so the earlier refusal stands.
                 ((Some(_), _), Some(refusal)) => return Err(refusal.into()),
+                // The guess needs no write, but a result must not rest on a guess. Read the row.
                 ((None, _), _) => self.reads.call(key, None, false, deadline).await?,
                 ((Some(content), result), None) => {
+                    // `Kind::Record` is a finished or removed record, which is not worth caching.
                     let will_change = content.kind != Kind::Record;
                     let write = Write {
                         name: address.name.to_vec(),
@@ -110,12 +118,12 @@ impl Table {
                             return Ok(result);
                         }
                         Ok(seen) => seen,
-                        // The lock may be on the row of another call.
+                        // The lock may be on the row of another call in the same batch. Try again alone.
                         Err(failure) if failure.is_contention && !is_alone => {
                             is_alone = true;
                             continue;
                         }
-                        // The real row may need no write. So finished requests are still replayed.
+                        // The real row may need no write, so read it. Finished requests are then still replayed.
                         Err(failure) if is_guess && refuses_only_writes(&failure) => {
                             let read = self.reads.call(key, None, false, deadline).await;
                             let seen = read.map_err(|_| failure.clone())?;
@@ -144,6 +152,7 @@ fn refuses_only_writes(failure: &Failure) -> bool {
 }
 
 impl Guesses {
+    /// Replaces the guess for `key`, or removes it. A row above 1/64 of the limit is not cached.
     fn set(&mut self, key: Key, row: Option<&Arc<Row>>) {
         let size = |row: &Row| {
             GUESS_OVERHEAD_BYTES + row.value.as_ref().map_or(0, Vec::len) + row.label.len()

@@ -1,6 +1,6 @@
-//! Tells waiting callers when their record has changed, by polling all watched rows with one statement.
+//! Wakes requests that wait for a record in PostgreSQL to change. It polls all watched rows with one statement.
 //!
-//! `LISTEN` would be faster, but `NOTIFY` makes all commits take one lock, and does not pass a pooler in
+//! `LISTEN` would be faster, but `NOTIFY` makes all commits take one lock, and it does not work through a pooler in
 //! transaction mode. Nothing is polled while nobody waits.
 
 use std::collections::HashMap;
@@ -17,7 +17,7 @@ use super::statements::{Snapshot, Statements};
 use crate::Watch;
 
 const POLL_EVERY: Duration = Duration::from_millis(25);
-/// With many watchers, the pause is this many times as long as a poll.
+/// If polls are slow, as with many watchers, the pause between them is this many times as long as a poll.
 const PAUSE_FACTOR: u32 = 4;
 
 #[derive(Default)]
@@ -69,10 +69,10 @@ impl Watchers {
     }
 
     fn notify(&self, keys: &[Key], snapshot: &Snapshot) {
-        let mut all = self.watched();
+        let mut watched_rows = self.watched();
         for key in keys {
             let version = snapshot.rows.get(key).map_or(0, |(row, _)| row.version);
-            if let Some(watched) = all.get_mut(key)
+            if let Some(watched) = watched_rows.get_mut(key)
                 && watched.version.replace(version) != Some(version)
             {
                 watched.changes.send_replace(());
