@@ -13,9 +13,9 @@
 //!
 //! A first execution is two calls, and a replay is one. The calls of one runtime are pipelined on one
 //! connection for each primary, and may share a command ([`batch`]). Replicas are never read. A call is
-//! retried only if Redis has not run it: after a batch, `NOSCRIPT`, or after a cluster redirect (`MOVED`, `ASK`, `TRYAGAIN`). Each ending
-//! is also published to waiting callers (see [`pubsub`]), which takes less than a microsecond if
-//! there is no subscriber.
+//! retried only if Redis has not run it: if a batch left it undone, after `NOSCRIPT`, or after a cluster redirect
+//! (`MOVED`, `ASK`, `TRYAGAIN`). The end of each execution is also published to waiting callers (see [`pubsub`]),
+//! which takes less than a microsecond if there is no subscriber.
 //!
 //! A key of another type, or an invalid script reply, is an unreadable record for a reservation
 //! (see [`crate::record`]). Every other call fails with [`ErrorKind::Corrupt`].
@@ -126,7 +126,7 @@ pub struct RedisStore {
     server: Arc<ServerOptions>,
     subscriptions: Subscriptions,
     publisher: Publisher,
-    /// For the two Pub/Sub calls that requests make.
+    /// Whether Redis has recently denied `watch` or `publish`, the two Pub/Sub calls that requests make.
     watch_denial: Denial,
     publish_denial: Denial,
     keyspace: Keyspace,
@@ -287,7 +287,7 @@ impl RedisStore {
         let mut call = ScriptCall { script, name, args, number: self.number(), time };
         let single = (!batch::is_batchable(self.scripts, &call)).then(|| call.command());
         if single.is_some() {
-            // The command has a copy, and the answer may be large.
+            // `single` has its own copy of the arguments. Free this one, because it may hold a large response.
             call.args = ScriptArgs::default();
         }
         let call = Arc::new(call);
@@ -345,6 +345,7 @@ impl RedisStore {
     /// Adds to a ledger page, and returns the whole page.
     async fn add_to_page(&self, hour: u64, added: &LedgerPage) -> Result<LedgerPage, Error> {
         let ttl = (LEDGER_HOURS * 3600).to_string().into_bytes();
+        // `answer` is simply the script's second argument. For this script it is the page's lifetime in seconds.
         let args = ScriptArgs { head: ledger::write(added).into_bytes(), answer: ttl };
         let (script_reply, _) =
             self.run(&self.scripts.ledger, self.keyspace.page(hour), args).await?;
@@ -443,6 +444,7 @@ impl Store for RedisStore {
         event: Reserve,
         label: Label,
     ) -> StoreFuture<'a, ReserveVerdict> {
+        // A reservation has no response, so that argument carries the label.
         let args = ScriptArgs { answer: label.encode(event.owner), ..event.pack() };
         Box::pin(self.handle_packed(id, event, args))
     }
@@ -517,7 +519,7 @@ impl Store for RedisStore {
     }
 
     fn noted<'a>(&'a self, hour: u64) -> StoreFuture<'a, LedgerPage> {
-        // Without the script, which a full Redis refuses.
+        // Use `GET`, because a full Redis refuses the ledger's script.
         Box::pin(async move {
             let text = self.get(self.keyspace.page(hour)).await?;
             Ok(ledger::read(&String::from_utf8_lossy(&text.unwrap_or_default())))

@@ -4,8 +4,8 @@
 //! A *turn* sends all waiting calls, in one command for each script. While [`TURNS_MAX`] turns are
 //! unanswered, further calls collect. So batches grow when Redis is busy, and an idle one delays no call.
 //!
-//! One call cannot fail another. Whatever Redis refuses or leaves undone is sent again alone, and gets its
-//! own error there.
+//! One call cannot make another fail. A call that Redis refuses or leaves undone in a batch is sent again alone, and
+//! then gets its own error.
 //!
 //! A script's keys must be on one server. So there are no batches in a cluster, or behind a proxy that
 //! spreads keys over several servers.
@@ -28,11 +28,11 @@ use crate::Certainty;
 
 /// How many turns may wait for their replies. A full turn is sent even beyond that.
 const TURNS_MAX: usize = 2;
-/// The calls of one turn. Redis serves nobody else for the millisecond that they take.
+/// The most calls in one turn. Redis serves nobody else for the millisecond that they take.
 const CALLS_MAX: usize = 64;
 /// A larger call gains nothing from a batch, which copies it once more.
 const CALL_BYTES_MAX: usize = 16 << 10;
-/// How many keys must lead to one server. With two servers, all do so in one of 2^31 cases.
+/// How many keys `has_one_server` tests. With two servers, the chance that all of them lead to one is 1 in 2^31.
 const TRIAL_KEYS: u32 = 32;
 
 struct Waiting {
@@ -56,7 +56,8 @@ impl Batcher {
         scripts: &'static Scripts,
         waits_for_replicas: bool,
     ) -> Self {
-        // Each turn can be behind a `WAIT`, and a call's timeout has room for only one of them.
+        // With replicas, turns are not limited. Each turn can be blocked behind a `WAIT`, and a call's timeout
+        // has room for only one such delay.
         let turns_max = if waits_for_replicas { usize::MAX } else { TURNS_MAX };
         let (queue, calls) = mpsc::unbounded_channel();
         runtime.spawn(collect(connection, scripts, turns_max, calls));
@@ -67,7 +68,7 @@ impl Batcher {
     pub(super) async fn send(&self, call: &Arc<ScriptCall>) -> Option<RedisResult<Value>> {
         let (reply, replied) = oneshot::channel();
         self.queue.send(Waiting { call: Arc::clone(call), reply }).ok()?;
-        // The runtime has ended, and may have sent the call before.
+        // If the reply channel is dropped, the runtime has ended, possibly after it sent the call.
         let broken = || Some(Err(io::Error::from(io::ErrorKind::BrokenPipe).into()));
         replied.await.unwrap_or_else(|_| broken())
     }
@@ -79,6 +80,7 @@ pub(super) fn is_batchable(scripts: &Scripts, call: &ScriptCall) -> bool {
         && call.bytes() <= CALL_BYTES_MAX
 }
 
+/// The task of a `Batcher`: takes calls from the queue, and sends them in turns.
 async fn collect(
     connection: MultiplexedConnection,
     scripts: &'static Scripts,
@@ -97,11 +99,11 @@ async fn collect(
         if waiting.len() == CALLS_MAX || !waiting.is_empty() && turns.len() < turns_max {
             let (finishes, reserves) = waiting
                 .drain(..)
-                .filter(|one| !one.reply.is_closed())
-                .partition(|one| std::ptr::eq(one.call.script, &scripts.finish));
+                .filter(|entry| !entry.reply.is_closed())
+                .partition(|entry| std::ptr::eq(entry.call.script, &scripts.finish));
             let connection = &connection;
             turns.push(async move {
-                // In this order, so that a retry finds the answer that has just come.
+                // Send the finishes first, so that a retry in the same turn finds the response that they store.
                 tokio::join!(biased; run(connection, finishes), run(connection, reserves));
             });
         }
@@ -115,28 +117,29 @@ async fn run(connection: &MultiplexedConnection, mut calls: Vec<Waiting>) {
         [only] => only.call.command(),
         several @ [first, .., last] => merged(several, &first.call, last.call.time),
     };
-    let all_left = async {
-        for one in &mut calls {
-            one.reply.closed().await;
+    let callers_gone = async {
+        for entry in &mut calls {
+            entry.reply.closed().await;
         }
     };
     let mut connection = connection.clone();
     let result = tokio::select! {
         biased;
         result = connection.send_packed_command(&command) => result,
-        () = all_left => return,
+        () = callers_gone => return,
     };
     if calls.len() == 1 {
         return drop(calls.remove(0).reply.send(Some(result)));
     }
     let mut replies = match result {
         Ok(Value::Array(replies)) => split(&calls, replies),
+        // Without replies, each call gets `None` and is sent again alone.
         result if is_refused(&result) => Vec::new(),
         result => vec![result; calls.len()],
     }
     .into_iter();
-    for one in calls {
-        drop(one.reply.send(replies.next()));
+    for entry in calls {
+        drop(entry.reply.send(replies.next()));
     }
 }
 
@@ -146,10 +149,10 @@ fn is_refused(result: &RedisResult<Value>) -> bool {
     error.is_some_and(|error| classify(error).error.certainty() == Certainty::NotApplied)
 }
 
-/// One command for all calls. See `scripts/calls.lua`. It leaves out the names of markers and labels, which
-/// would cost a replay a tenth more.
+/// One command for all calls. See `scripts/calls.lua`. It declares only the keys of the records. Also declaring those
+/// of their markers and labels would make a replay a tenth more expensive.
 fn merged(waiting: &[Waiting], first: &ScriptCall, time: Option<u64>) -> Cmd {
-    let calls = || waiting.iter().map(|one| &*one.call);
+    let calls = || waiting.iter().map(|entry| &*entry.call);
     let bytes: usize = calls().map(ScriptCall::bytes).sum();
     let mut command = Cmd::with_capacity(6 + 2 * waiting.len(), 96 + bytes);
     command.arg("EVALSHA").arg(first.script.get_hash()).arg(waiting.len());
@@ -164,20 +167,20 @@ fn merged(waiting: &[Waiting], first: &ScriptCall, time: Option<u64>) -> Cmd {
     command
 }
 
-/// The replies that the calls would get alone, as far as the batch has run. If the reply is not this
-/// batch's, no call gets one with its number.
+/// Splits the reply to a batch into the replies that its calls would get alone. The result is shorter than `calls` if
+/// the batch ended early. If the reply belongs to another command, every call gets `Nil`, which it rejects.
 fn split(calls: &[Waiting], replies: Vec<Value>) -> Vec<RedisResult<Value>> {
     let mut replies = replies.into_iter();
     let is_first = |number: &[u8]| calls.first().is_some_and(|first| first.call.number == number);
     if !matches!(replies.next(), Some(Value::BulkString(number)) if is_first(&number)) {
         return vec![Ok(Value::Nil); calls.len()];
     }
-    let reply = |one: &Waiting| {
-        let Value::BulkString(said) = replies.next()? else { return Some(Ok(Value::Nil)) };
-        let said = Value::BulkString([&one.call.number[..], &said].concat());
+    let reply = |entry: &Waiting| {
+        let Value::BulkString(verdict) = replies.next()? else { return Some(Ok(Value::Nil)) };
+        let verdict = Value::BulkString([&entry.call.number[..], &verdict].concat());
         Some(Ok(match replies.next() {
-            Some(Value::Nil) => said,
-            Some(record) => Value::Array(vec![said, record]),
+            Some(Value::Nil) => verdict,
+            Some(record) => Value::Array(vec![verdict, record]),
             None => Value::Nil,
         }))
     };

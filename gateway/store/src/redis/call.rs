@@ -1,4 +1,4 @@
-//! A call of a script for one key, and its form as a Redis command.
+//! A call of a Lua script for one Redis key, and its encoding as a command.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -8,15 +8,15 @@ use redis::{Cmd, RedisWrite, Script};
 use super::keyspace::{LABEL_SUFFIX, MARKER_SUFFIX};
 use super::scripts::ScriptArgs;
 
-/// See `scripts/calls.lua`.
+/// The script and its arguments. `scripts/calls.lua` describes how the script reads them.
 pub(super) struct ScriptCall {
     pub(super) script: &'static Script,
     /// The name of the key.
     pub(super) name: String,
     pub(super) args: ScriptArgs,
-    /// The reply repeats it.
+    /// Identifies the call. The reply repeats it, so that a reply to another call is detected.
     pub(super) number: [u8; 8],
-    /// Only with a test's clock.
+    /// The time for the script, in tests with a manual clock. Otherwise the script reads Redis's clock.
     pub(super) time: Option<u64>,
 }
 
@@ -30,6 +30,7 @@ impl ScriptCall {
     pub(super) fn command(&self) -> Cmd {
         let Self { script, name, args, number, time } = self;
         let mut command = Cmd::with_capacity(10, 96 + 2 * name.len() + self.bytes());
+        // Three keys: the record, its expiry marker, and its label.
         command.arg("EVALSHA").arg(script.get_hash()).arg(3).arg(name);
         for suffix in [MARKER_SUFFIX, LABEL_SUFFIX] {
             command.write_arg_fmt(format_args!("{name}{suffix}"));
@@ -39,7 +40,7 @@ impl ScriptCall {
     }
 }
 
-/// What a node sends.
+/// A command for a `Node` to send. The variant says how it is treated.
 #[derive(Clone, Copy)]
 pub(super) enum Command<'a> {
     Single(&'a Cmd),
@@ -50,6 +51,7 @@ pub(super) enum Command<'a> {
 }
 
 impl<'a> Command<'a> {
+    /// The Redis command for sending this outside of a batch.
     pub(super) fn alone(self) -> Cow<'a, Cmd> {
         match self {
             Self::Single(command) | Self::Bulk(command) => Cow::Borrowed(command),

@@ -1,4 +1,7 @@
-//! Who in this gateway listens to which Pub/Sub channel.
+//! Tracks which listeners in this gateway use which Redis Pub/Sub channel.
+//!
+//! A *watcher* only learns that a message has arrived, and a *subscription* gets its bytes. The subscriber task, which
+//! owns the connection, is asked to subscribe for each new listener, and to unsubscribe after the last one.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -9,7 +12,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::subscription::Queue;
 use crate::{Error, Subscription, Watch};
 
-/// Takes Redis's answer to a subscription.
+/// Tells the caller whether Redis has accepted its subscription.
 pub(super) type Confirmation = oneshot::Sender<Result<(), Error>>;
 
 /// A request to the subscriber task. Requests are handled in order.
@@ -78,16 +81,16 @@ impl Channels {
         self.lock().clear();
     }
 
-    /// Requests are sent under the lock, so that an unsubscribe and a following subscribe reach the
-    /// server in that order.
+    /// Adds the listener that `add` creates. Requests are sent under the lock, so that an unsubscribe and a following
+    /// subscribe reach the server in that order.
     fn join<L>(
         self: &Arc<Self>,
         channel: String,
         done: Confirmation,
         add: impl FnOnce(&mut Listeners, Guard) -> L,
     ) -> L {
-        let mut all = self.lock();
-        let listeners = all
+        let mut by_channel = self.lock();
+        let listeners = by_channel
             .entry(channel.clone())
             .or_insert_with(|| Listeners { watchers: watch::Sender::new(()), queues: Vec::new() });
         // If the task has ended, `done` is dropped, and the caller gets an error.
@@ -109,11 +112,11 @@ struct Guard {
 
 impl Drop for Guard {
     fn drop(&mut self) {
-        let mut all = self.channels.lock();
-        let Some(listeners) = all.get_mut(&self.channel) else { return };
+        let mut by_channel = self.channels.lock();
+        let Some(listeners) = by_channel.get_mut(&self.channel) else { return };
         listeners.queues.retain(Queue::is_open);
         if listeners.queues.is_empty() && listeners.watchers.receiver_count() == 0 {
-            all.remove(&self.channel);
+            by_channel.remove(&self.channel);
             let channel = std::mem::take(&mut self.channel);
             drop(self.channels.requests.send(Request::Unsubscribe(channel)));
         }

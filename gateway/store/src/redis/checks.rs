@@ -64,13 +64,13 @@ pub(super) fn check(
     Ok(warnings)
 }
 
-/// What tells the server's process from any other. `None` if the server does not say.
+/// The random id of the server's process, which changes at each restart. `None` if the server does not report it.
 pub(super) fn run_id(info: &str) -> Option<String> {
     let id = Info::parse(info).get("run_id");
     (!id.is_empty()).then(|| id.to_owned())
 }
 
-/// The same, but `None` for a replica.
+/// Like `run_id`, but `None` unless the server is a primary.
 pub(super) fn primary_run_id(info: &str) -> Option<String> {
     run_id(info).filter(|_| primary(&Info::parse(info)).is_ok())
 }

@@ -17,7 +17,7 @@ use rustls::{Error, InconsistentKeys, SignatureScheme};
 pub struct ClientCertificate {
     cert_file: PathBuf,
     key_file: PathBuf,
-    /// Serves while the files cannot be used, as in the middle of a renewal.
+    /// Used while the files are unreadable or invalid, as in the middle of a renewal.
     last_good: Mutex<Arc<CertifiedKey>>,
 }
 

@@ -1,6 +1,6 @@
-//! A Redis Cluster: a [`Node`] for each primary, and the slot map.
+//! The client for a Redis Cluster: a [`Node`] for each primary, and the map of which primary owns which hash slot.
 //!
-//! The routing is our own, and is small because each script uses one slot. The map is refreshed
+//! The gateway does its own routing, which is simple because each script uses only one slot. The map is refreshed
 //! every few seconds, and at once after a redirect or a lost primary. A node that redirects a call
 //! has run nothing, so following the redirect is safe. Replicas are never read.
 
@@ -39,6 +39,7 @@ pub(super) struct Cluster {
 struct ClusterInner {
     server: Arc<ServerOptions>,
     scripts: &'static Scripts,
+    /// The addresses from the URL.
     seeds: Vec<Address>,
     name: String,
     state: Mutex<ClusterState>,
@@ -313,11 +314,15 @@ impl ClusterInner {
                         tracing::info!(cluster = %self.name, primaries, "the Redis Cluster's map was read");
                     }
                     let primaries = map.primaries();
-                    let nodes =
-                        primaries.iter().map(|at| self.node_or_start(&mut state, at)).collect();
+                    let nodes = primaries
+                        .iter()
+                        .map(|address| self.node_or_start(&mut state, address))
+                        .collect();
                     // Keep healthy nodes that are not in the map: they may be importing a slot.
                     let on_map: HashSet<_> = primaries.into_iter().collect();
-                    state.nodes.retain(|at, node| on_map.contains(at) || node.health().ready);
+                    state
+                        .nodes
+                        .retain(|address, node| on_map.contains(address) || node.health().ready);
                     state.map = Some(map);
                     nodes
                 }

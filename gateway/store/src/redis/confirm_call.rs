@@ -1,4 +1,4 @@
-//! Makes a call wait for the replicas, as far as [`crate::confirmation`] asks for it.
+//! Makes a call to Redis wait until the replicas have its write. [`crate::confirmation`] decides which calls must wait.
 
 use std::sync::LazyLock;
 
@@ -9,18 +9,19 @@ use super::router::NodeConnection;
 use crate::Error;
 use crate::confirmation::Confirm;
 
-/// Rarely needed, so it is loaded at its first use. A full Redis accepts it.
+/// Sets a key and deletes it again, so that `WAIT` has a write to wait for. It is rarely needed, so it is loaded at
+/// its first use. It also runs when Redis is out of memory.
 static TOUCH: LazyLock<Script> = LazyLock::new(|| {
     Script::new(concat!("#!lua flags=allow-oom\n", include_str!("scripts/touch.lua")))
 });
 
 impl RedisStore {
-    /// Whether a call that has `confirm` must wait for replicas.
+    /// Whether a call with this requirement must wait for replicas. Without `wait_replicas`, none does.
     pub(super) fn waits_for(&self, confirm: Confirm) -> bool {
         self.server.requirements.wait_replicas > 0 && confirm != Confirm::Nothing
     }
 
-    /// Confirms a call that has run on `connection`. `name` gives one of its keys.
+    /// Waits for the replicas after a call that has run on `connection`, if it must. `name` returns one of its keys.
     pub(super) async fn confirm(
         &self,
         confirm: Confirm,
@@ -31,8 +32,8 @@ impl RedisStore {
             return Ok(());
         }
         if confirm == Confirm::EarlierWrites {
-            // `WAIT` covers the replication stream up to this connection's last write. The key is in the
-            // slot of the call's own.
+            // The call wrote nothing, but `WAIT` covers the replication stream only up to this connection's last write.
+            // So make a dummy write. The suffix keeps the hash tag, and so the key is in the same cluster slot.
             let name = name() + "c";
             let mut command = redis::cmd("EVALSHA");
             command.arg(TOUCH.get_hash()).arg(1).arg(&name);

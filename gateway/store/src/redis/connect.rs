@@ -1,4 +1,4 @@
-//! One connection to one server: socket, TLS, login.
+//! Opens one connection to one Redis server: the socket, TLS, and the login.
 
 use std::time::Duration;
 
@@ -52,6 +52,7 @@ pub(super) async fn connect(
         let failed = |error| login_error(server, address, error);
         let (mut connection, driver) =
             handshake(login, stream, read_counter).await.map_err(failed)?;
+        // There is advice only if a server has asked for a client certificate.
         if server.resolver.advice().is_some() {
             // With TLS 1.3, a refused certificate only shows when the first response is missing.
             connection.send_packed_command(&redis::cmd("TIME")).await.map_err(failed)?;
@@ -168,7 +169,7 @@ where
     let (login, changes) = login.current();
     let (connection, driver) =
         MultiplexedConnection::new_with_config(&login, stream, config).await?;
-    // Tasks of their own, so that the driver's wake-ups do not poll them.
+    // These are separate tasks, so that they are not polled each time the driver wakes. They end with the driver.
     let upkeep = [
         Driver(tokio::spawn(renew(connection.clone(), changes))),
         Driver(tokio::spawn(keep_alive(connection.clone(), read_counter.clone()))),

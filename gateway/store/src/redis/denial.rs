@@ -1,8 +1,8 @@
 //! Remembers that Redis has denied a Pub/Sub command.
 //!
 //! The rights for Pub/Sub are optional. Redis counts and logs each denied command, and operators alert on
-//! that. So after a denial, calls fail for a while without a command. Scripts ask first instead: see
-//! `scripts/notify.lua`.
+//! that. So after a denial, calls fail for a while without sending a command. Lua scripts avoid denials by checking
+//! their rights first: see `scripts/notify.lua`.
 
 use std::time::{Duration, Instant};
 

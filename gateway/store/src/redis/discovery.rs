@@ -1,4 +1,6 @@
-//! Finds the primary: at a fixed address, or through the sentinels.
+//! Finds the Redis primary: at a fixed address, or through Redis Sentinel.
+//!
+//! Sentinels number their configurations with an *epoch* (`config-epoch`), which rises at each failover.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

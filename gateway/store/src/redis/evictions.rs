@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use super::checks::evicted_keys;
 use crate::warning::{StoreWarning, WarningKind};
 
-/// The total of all servers. It outlives a server that leaves a cluster.
+/// The number of keys that all servers have evicted. It still includes servers that have left a cluster.
 #[derive(Debug, Default)]
 pub(super) struct Evictions(AtomicU64);
 
@@ -17,6 +17,7 @@ pub(super) struct Evictions(AtomicU64);
 pub(super) struct EvictionWatch(Option<(String, u64)>);
 
 impl Evictions {
+    /// The warning, if any key was evicted. `is_allowed` is the setting `allow_eviction`.
     pub(super) fn warning(&self, is_allowed: bool) -> Option<StoreWarning> {
         let keys = self.0.load(Ordering::Relaxed);
         (keys > 0).then(|| StoreWarning {
@@ -30,16 +31,17 @@ impl Evictions {
 }
 
 impl EvictionWatch {
-    /// The first number of a process adds nothing: those keys may be from before any gateway used it.
+    /// Adds the new evictions in a reply to `INFO` to `total`. The first reply of a Redis process adds nothing,
+    /// because its keys may have been evicted before any gateway used it.
     pub(super) fn observe(&mut self, info: &str, total: &Evictions) {
-        let Some((run_id, now)) = evicted_keys(info) else { return };
+        let Some((run_id, evicted)) = evicted_keys(info) else { return };
         if let Some((earlier_run_id, before)) = &self.0
             && *earlier_run_id == run_id
         {
             // The number falls only after `CONFIG RESETSTAT`, and then counts from zero.
-            total.0.fetch_add(now.checked_sub(*before).unwrap_or(now), Ordering::Relaxed);
+            total.0.fetch_add(evicted.checked_sub(*before).unwrap_or(evicted), Ordering::Relaxed);
         }
-        self.0 = Some((run_id, now));
+        self.0 = Some((run_id, evicted));
     }
 }
 

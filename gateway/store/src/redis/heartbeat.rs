@@ -1,5 +1,6 @@
-//! Places a gateway's heartbeats in a cluster: one on each primary, because each primary can lose
-//! its data independently.
+//! Places a gateway's heartbeats in a Redis Cluster: one on each primary, because each primary can lose
+//! its data independently. A *heartbeat* is a number that the gateway writes regularly to detect lost writes.
+//! Each of these keys is called a *shard* here, and its hash tag is chosen so that it lands on the wanted primary.
 //!
 //! A heartbeat is an ordinary key, so it moves with its slot. After a resharding, a primary without
 //! a heartbeat gets one, and a primary with several keeps one.
@@ -24,10 +25,10 @@ struct Shard {
     /// The hash tag of the key.
     tag: String,
     slot: u16,
-    /// Whether its primary has another shard too.
+    /// Whether an earlier shard is on the same primary, so that this one can be dropped.
     is_spare: bool,
-    /// Whether it has not replied at this position yet. Until then, the caller's last number for
-    /// this position belongs to another shard.
+    /// Whether it has not replied at this position of the list yet. The caller compares heartbeats by position, so
+    /// until then it would compare this shard with the number of another one.
     is_new: bool,
 }
 
@@ -64,6 +65,7 @@ impl HeartbeatShards {
                 continue;
             };
             if std::mem::take(&mut shard.is_new) {
+                // There is no earlier number to compare with, so report one that does not look like a loss.
                 *heartbeat = Heartbeat::Number(number);
             }
             if shard.is_spare {

@@ -1,14 +1,15 @@
-//! Lists records with few round trips.
+//! Lists the records in Redis with few round trips.
 //!
 //! `SCAN` returns about a thousand names at a time. The script `unsettled.lua` filters hundreds of
 //! them in one call, and only the remaining records are read, in a pipeline. So a search for
 //! unknown outcomes takes a few round trips per thousand records.
 //!
-//! A part can end in the middle of a step. Its cursor then carries the step's unread identities. The
-//! next part cannot just repeat the step, because the range that a `SCAN` covers changes whenever keys
-//! are added or removed.
+//! A listing is returned in *parts*, and a part can end before all records of a `SCAN` step were read. Its cursor then
+//! carries the unread identities. The next part cannot just repeat the step, because the range that a `SCAN` covers
+//! changes whenever keys are added or removed.
 //!
-//! A cursor is valid only for the processes that have made it. So it also carries a [`ServerMark`].
+//! A `SCAN` cursor is valid only for the Redis process that returned it. So our cursor also carries a [`ServerMark`],
+//! which detects a restart, a failover or moved slots.
 
 use std::collections::HashSet;
 
@@ -38,7 +39,7 @@ const UNREAD_MAX: usize = 16;
 struct ListCursor {
     /// The index of the primary in a cluster.
     server: usize,
-    /// From `SCAN`.
+    /// The cursor of `SCAN` on that server.
     cursor: u64,
     /// `None` in a cursor of an earlier release, or if Redis gives no mark.
     mark: Option<ServerMark>,
@@ -53,7 +54,8 @@ impl ListCursor {
         let mut parts = text.split('-');
         let server = parts.next()?.parse().ok()?;
         let cursor = parts.next()?.parse().ok()?;
-        // Up to 0.6.0, this field has the last record of an unfinished step. Such a step is read again.
+        // This field is the mark. Releases up to 0.6.0 put the last record of an unfinished step here instead.
+        // That is accepted but ignored, so the step is read again.
         let mark = parts.next().filter(|field| field.is_empty() || identity(field).is_some())?;
         Some(Self {
             server,
@@ -111,13 +113,14 @@ impl RedisStore {
             }
             let (next, ids) = self.scan_step(connection, position.cursor, count, filter).await?;
             if ids.len().saturating_sub(room) > UNREAD_MAX && count > 1 {
+                // Too many unread identities for a cursor. Repeat the step with a smaller `COUNT`.
                 count = (count * room / ids.len()).max(1);
             } else {
                 (position, has_advanced) = (position.advance(next, ids), true);
                 count = (count * 2).min(SCAN_STEP);
             }
         }
-        // After the steps, so that a change during this part is noticed too.
+        // Check the mark after the steps, so that a change of servers during this part is noticed too.
         let mark = ServerMark::of(&self.router, &connections).await?;
         if position.mark.zip(mark).is_some_and(|(at_first, now)| at_first != now) {
             return Err(Error::outdated_cursor());

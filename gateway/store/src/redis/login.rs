@@ -1,4 +1,4 @@
-//! A user and its password, which may change while the store is in use.
+//! The Redis user and its password, which may change while the store is in use.
 //!
 //! New connections log in with the current password, and open ones send `AUTH` with it. Redis keeps a
 //! connection whose password was removed, but Amazon ElastiCache and MemoryDB close an IAM connection

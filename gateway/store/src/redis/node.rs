@@ -1,5 +1,5 @@
-//! The connections to one Redis server, one for each calling runtime. A background task opens,
-//! checks and reopens them together.
+//! A *node*: the connections to one Redis server, one for each tokio runtime that makes calls. A background task, the
+//! *supervisor*, opens, checks and reopens them together.
 //!
 //! Calls never wait for a connection. Without one they fail at once, as not applied.
 //!
@@ -62,8 +62,8 @@ struct CheckResult {
     refusal: Option<String>,
 }
 
-/// The interval between checks while a server refuses writes. Also the shortest time between checks
-/// that refused calls trigger.
+/// The interval between checks while a server refuses writes. A refused call also triggers a check, but not more
+/// often than this.
 const RETRY_EVERY: Duration = Duration::from_secs(1);
 
 /// Connections to a server that passed the checks.
@@ -225,6 +225,7 @@ impl Node {
         deadline: Deadline,
     ) -> Result<Value, CallFailure> {
         let mut snapshot = SendSnapshot::new(handle, now);
+        // After timeouts, a successful read does not reset the breaker, unless it is the breaker's own test call.
         // A server whose writes hang still answers the reads that gateways make in the background.
         snapshot.shows_health = snapshot.admission == Admission::HalfOpen
             || self.breaker.is_healthy()
@@ -247,6 +248,7 @@ impl Node {
         let mut both = Pipeline::with_capacity(2);
         both.cmd("ASKING").add_command(command.alone().into_owned());
         let answer = async {
+            // Skip the reply to `ASKING`, and take the next one.
             let mut answers = handle.multiplexed().send_packed_commands(&both, 1, 1).await?;
             Ok(answers.pop().unwrap_or(Value::Nil))
         };
@@ -360,7 +362,7 @@ impl Node {
     /// logged here; the supervisor does not log it again.
     pub(super) fn drop_connection(&self, number: u64, why: &Error) {
         self.state.send_if_modified(|state| {
-            let current = matches!(state, NodeState::Up(now, _) if now.number == number);
+            let current = matches!(state, NodeState::Up(set, _) if set.number == number);
             if current {
                 let problem = format!("the connection was given up: {why}");
                 tracing::warn!(server = %self.name, problem, "Redis cannot be used");
@@ -371,19 +373,19 @@ impl Node {
     }
 
     pub(super) async fn ready(&self, within: Duration) -> Health {
-        let ready = |now: &NodeState| matches!(now, NodeState::Up(..) | NodeState::Closed);
+        let ready = |state: &NodeState| matches!(state, NodeState::Up(..) | NodeState::Closed);
         self.until(ready, within).await;
         self.health()
     }
 
     /// Waits at most `within` for the first connection attempt to succeed or fail.
     pub(super) async fn first_attempt(&self, within: Duration) {
-        self.until(|now| !matches!(now, NodeState::Starting), within).await;
+        self.until(|state| !matches!(state, NodeState::Starting), within).await;
     }
 
     async fn until(&self, predicate: impl Fn(&NodeState) -> bool, within: Duration) {
         let mut state = self.state.subscribe();
-        let reached = state.wait_for(|now| predicate(now));
+        let reached = state.wait_for(|current| predicate(current));
         // A timeout is no error: the caller reads the current state.
         let _ = tokio::time::timeout(within, reached).await;
     }
@@ -511,6 +513,7 @@ impl<'a> SendSnapshot<'a> {
     }
 }
 
+/// The failure for a timeout. If the server was `silent`, the connections are dropped too.
 fn timed_out(timeout: Duration, silent: bool) -> CallFailure {
     let message = format!("no response from Redis within {timeout:?}");
     let error = Error::new(ErrorKind::TimedOut, Certainty::MaybeApplied, message);
@@ -525,6 +528,7 @@ struct Supervisor {
     write_check: WriteCheck,
     state: Arc<watch::Sender<NodeState>>,
     refused: Arc<Notify>,
+    /// How many connection sets have been opened.
     connections: u64,
     /// Cleared after `CONFIG GET` fails once. A retry would fail too, and fill Redis's ACL log.
     may_read_config: bool,
@@ -605,9 +609,9 @@ impl Supervisor {
             .await
             .map_err(|_| no_answer(&address, timeout))??;
         let waits = self.server.requirements.wait_replicas > 0;
-        for (one, runtime) in connections.iter_mut().zip(&runtimes).filter(|_| may_batch) {
-            one.batcher =
-                Some(Batcher::start(runtime, one.connection.clone(), self.scripts, waits));
+        for (open, runtime) in connections.iter_mut().zip(&runtimes).filter(|_| may_batch) {
+            open.batcher =
+                Some(Batcher::start(runtime, open.connection.clone(), self.scripts, waits));
         }
         self.connections += 1;
         if self.connections > 1 {
@@ -658,7 +662,7 @@ impl Supervisor {
     ) -> Result<(CheckResult, bool), String> {
         let info = read_info(connection).await.map_err(|failed| no_info(address, &failed))?;
         let warnings = self.check_info(&info, connection, address).await?;
-        // All at once: one round trip for each would use up the connect timeout with a distant server.
+        // Load all scripts concurrently. With a distant server, a round trip for each would exceed the connect timeout.
         let loads = self.scripts.all().map(|script| {
             let mut connection = connection.clone();
             async move { script.load_async(&mut connection).await }
@@ -746,7 +750,8 @@ impl Supervisor {
         let address = &set.address;
         let mut connection = set.connections[0].connection.clone();
         let read_counter = &set.connections[0].read_counter;
-        // Sentinels and clusters name their primaries. A proxy without batches has several servers.
+        // Look for a second primary only at a fixed address, because sentinels and clusters report their primaries.
+        // If batches are off, the address may be a proxy for several servers, whose ids differ anyway.
         let is_one_server = matches!(self.locator, PrimaryLocator::Fixed(_))
             && set.connections[0].batcher.is_some();
         let mut second_primary = is_one_server.then(SecondPrimary::new);
@@ -755,17 +760,18 @@ impl Supervisor {
         let mut changes = self.state.subscribe();
         loop {
             let refused = self.refused.clone();
+            // While the server refuses writes, check again soon. Otherwise wait for a refused call.
             let after_refusal = async {
                 tokio::time::sleep(RETRY_EVERY).await;
                 if !refuses {
                     refused.notified().await;
                 }
             };
-            let dropped = changes.wait_for(|now| !matches!(now, NodeState::Up(..)));
+            let dropped = changes.wait_for(|state| !matches!(state, NodeState::Up(..)));
             let ended = select_all(drivers.iter_mut().map(|driver| &mut driver.0));
             tokio::select! {
                 _ = ended => return format!("Redis at {address} closed the connection"),
-                now = dropped => return match now.as_deref() {
+                state = dropped => return match state.as_deref() {
                     Ok(NodeState::Down(problem)) => problem.clone(),
                     Ok(NodeState::Starting | NodeState::Up(..) | NodeState::Closed) | Err(_) => {
                         "closed".to_owned()

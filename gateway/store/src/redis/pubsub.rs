@@ -1,4 +1,5 @@
-//! Subscriptions to Pub/Sub, all on one connection. It is opened for the first one, and kept.
+//! The Redis store's Pub/Sub subscriptions. They share one connection, which is opened for the first one and kept.
+//! There are two uses:
 //!
 //! - **Finished executions.** A script that ends an execution publishes on a channel with the
 //!   record's name. The gateway subscribes only to the keys that its callers wait for. These
@@ -26,7 +27,7 @@ pub(super) struct Subscriptions {
     task: JoinHandle<()>,
     /// How long a caller waits for the task, which may have to connect before it subscribes.
     patience: Duration,
-    /// An aborted task runs until its next wait, and may still accept a subscription.
+    /// Needed because an aborted task runs until its next `await`, and may still accept a subscription.
     is_closed: AtomicBool,
 }
 
@@ -45,7 +46,7 @@ impl Subscriptions {
         }
     }
 
-    /// Once this has returned, no ending is missed while the connection lasts.
+    /// Watches a record's channel. After this returns, no end of an execution is missed while the connection lasts.
     pub(super) async fn watch(&self, channel: String) -> Result<Watch, Error> {
         let (done, subscribed) = oneshot::channel();
         let watch = self.channels.watch(channel, done);

@@ -1,7 +1,10 @@
-//! [`RawStore`] for Redis, with the rights that a gateway has.
+//! [`RawStore`] for Redis: exports and imports records as bytes, for copies between stores.
 //!
-//! Those do not include `PTTL`, so each expiry comes from the record's header. One script call handles
-//! many records. If Redis has shards it handles one, and the calls are pipelined.
+//! It needs only the ACL rights that a gateway has. Those do not include `PTTL`, so each expiry comes from the record's
+//! header. One script call handles many records. If Redis has shards it handles one, and the calls are pipelined.
+//!
+//! Each record has up to three keys: itself, the *marker* that refuses its key after the retention, and the *label*
+//! that lets operators trace its request.
 
 use std::sync::LazyLock;
 
@@ -25,10 +28,10 @@ use crate::{
 const SCAN_STEP: usize = 2000;
 /// How many records one call handles. It blocks Redis for about a millisecond.
 const RECORDS_PER_CALL: usize = 125;
-/// Lua's numbers are exact up to here, in milliseconds.
+/// The latest expiry in milliseconds. Lua's numbers are doubles, which are exact up to here.
 const EXPIRY_MAX: u64 = 1 << 52;
 
-/// Gateways never run these, so they are loaded at their first use.
+/// Only copies use this script and the next, so they are loaded at their first use.
 static EXPORT: LazyLock<Script> = LazyLock::new(|| {
     Script::new(concat!("#!lua flags=no-writes\n", include_str!("scripts/export.lua")))
 });
@@ -54,13 +57,15 @@ impl RedisStore {
         extent: Extent,
     ) -> Result<(Timestamp, Vec<Option<RawRecord>>), Error> {
         let names: Vec<String> = ids.iter().flat_map(|id| self.names(id)).collect();
-        let most = extent.bytes_max();
+        let bytes_max = extent.bytes_max();
         let (reply, connection) =
-            self.run_on(&EXPORT, &names, [most.to_string().as_bytes(), &[]]).await?;
-        let found = read_export(reply.bytes(), most).filter(|(_, found)| found.len() == ids.len());
+            self.run_on(&EXPORT, &names, [bytes_max.to_string().as_bytes(), &[]]).await?;
+        let found =
+            read_export(reply.bytes(), bytes_max).filter(|(_, found)| found.len() == ids.len());
         found.ok_or_else(|| discard(&connection, &reply))
     }
 
+    /// Sets or deletes the keys `names`, unless `deadline` has passed. `values` has one result of `pack` for each key.
     async fn write_before(
         &self,
         deadline: Timestamp,
@@ -97,7 +102,7 @@ impl RedisStore {
         self.write_before(deadline, &names, &values).await
     }
 
-    /// `SCAN` may miss a key that moves to another node, so the slots must stay where they are.
+    /// Fails if slots have moved since `before`, because `SCAN` may miss a key that moves to another node.
     async fn check_slots(&self, before: Option<&SlotMap>) -> Result<(), Error> {
         let (Router::Sharded(cluster), Some(before)) = (&*self.router, before) else {
             return Ok(());
@@ -110,7 +115,7 @@ impl RedisStore {
         }
     }
 
-    /// What `parse` makes of the keys that match `pattern`.
+    /// The keys on all primaries that match `pattern`, converted by `parse`. Keys that it rejects are skipped.
     async fn scan_keys<T>(
         &self,
         pattern: String,
@@ -154,13 +159,13 @@ async fn scan_node<T>(
 }
 
 /// Parses the reply of `export.lua`.
-fn read_export(reply: &[u8], most: usize) -> Option<(Timestamp, Vec<Option<RawRecord>>)> {
+fn read_export(reply: &[u8], bytes_max: usize) -> Option<(Timestamp, Vec<Option<RawRecord>>)> {
     let (now, mut rest) = reply.split_first_chunk()?;
     let now = Timestamp(u64::from_be_bytes(*now));
     let mut records = Vec::new();
     while !rest.is_empty() {
-        let record = take_value(&mut rest, most)?;
-        let marker = take_value(&mut rest, most)?;
+        let record = take_value(&mut rest, bytes_max)?;
+        let marker = take_value(&mut rest, bytes_max)?;
         let label = take_value(&mut rest, usize::MAX)?.map(|(label, _)| label).unwrap_or_default();
         let mut found = [record, marker].into_iter().flatten();
         records.push(found.find_map(|(bytes, len)| RawRecord::new(bytes, len, label, now)));
@@ -169,11 +174,11 @@ fn read_export(reply: &[u8], most: usize) -> Option<(Timestamp, Vec<Option<RawRe
 }
 
 /// The first bytes of a value and its length, if the key exists. The outer `None` is an invalid reply.
-fn take_value<'a>(reply: &mut &'a [u8], most: usize) -> Option<Option<(&'a [u8], usize)>> {
+fn take_value<'a>(reply: &mut &'a [u8], bytes_max: usize) -> Option<Option<(&'a [u8], usize)>> {
     let (len, rest) = reply.split_first_chunk()?;
     *reply = rest;
     let Ok(len) = usize::try_from(i32::from_be_bytes(*len)) else { return Some(None) };
-    Some(Some((reply.split_off(..len.min(most))?, len)))
+    Some(Some((reply.split_off(..len.min(bytes_max))?, len)))
 }
 
 /// Appends the values of a record's three keys, for `import.lua`.
@@ -184,16 +189,18 @@ fn pack_record(record: Option<&RawRecord>, out: &mut Vec<u8>) {
     let bytes = bytes.as_slice();
     let expires = header.as_ref().map(|header| header.expires_at);
     if header.as_ref().is_some_and(|header| header.state_name() == StateName::Expired) {
+        // The exported record is itself a marker, so it goes under the marker's key.
         pack(None, None, out);
         pack(Some(bytes), expires, out);
     } else {
         pack(Some(bytes), expires, out);
         let marker = header.as_ref().and_then(|header| header.marker());
-        pack(marker.as_ref().map(encode).as_deref(), marker.map(|one| one.expires_at), out);
+        pack(marker.as_ref().map(encode).as_deref(), marker.map(|marker| marker.expires_at), out);
     }
     pack((!label.is_empty()).then_some(label.as_slice()), expires, out);
 }
 
+/// Appends one key's expiry in milliseconds (0 for never), its length (-1 to delete the key), and its value.
 fn pack(value: Option<&[u8]>, expires: Option<Timestamp>, out: &mut Vec<u8>) {
     let expires = expires.map_or(0, |at| at.0.div_ceil(1000).clamp(1, EXPIRY_MAX));
     // Redis refuses a command long before a value has 2 GiB.
@@ -205,6 +212,7 @@ fn pack(value: Option<&[u8]>, expires: Option<Timestamp>, out: &mut Vec<u8>) {
 
 impl RawStore for RedisStore {
     fn time(&self) -> StoreFuture<'_, Timestamp> {
+        // Every export returns Redis's time, so export an arbitrary identity.
         Box::pin(async { Ok(self.export_some(&[Identity([0; 32])], Extent::Header).await?.0) })
     }
 

@@ -1,4 +1,4 @@
-//! Shares one `WAIT` between many calls.
+//! Shares one Redis `WAIT` command between many calls that must wait for replicas.
 //!
 //! `WAIT` covers all earlier writes of its connection, and blocks the connection until the replicas
 //! have them. So calls that arrive during one `WAIT` share the next one.
@@ -18,8 +18,9 @@ pub(super) struct WaitBatcher {
 /// The last `WAIT` that was answered.
 #[derive(Debug, Default)]
 struct LastWait {
-    /// It was sent after the writes of this many callers.
+    /// How many callers had arrived when it was sent. It covers the writes of all of them.
     covers: u64,
+    /// How many replicas had those writes.
     acknowledged: u64,
 }
 

@@ -95,6 +95,7 @@ pub(super) trait FromReply: ScriptedEvent + Confirmed {
 impl FromReply for Reserve {
     fn read(script_reply: &ScriptReply) -> Option<ReserveVerdict> {
         let (code, numbers) = script_reply.numbers()?;
+        // `scripts/reserve.lua` documents the codes.
         Some(match (code, numbers, &script_reply.record) {
             (b'1', [fence, now], None) => ReserveVerdict::Proceed {
                 fence: Fence(u64::from_be_bytes(*fence)),
@@ -117,7 +118,7 @@ impl FromReply for Reserve {
         })
     }
 
-    /// This must be a verdict. A route that runs without its store during an outage would take an
+    /// This must be a verdict and not an error. A route that runs without its store during an outage would mistake an
     /// error for an outage, and execute the request again.
     fn on_corrupt() -> Option<ReserveVerdict> {
         Some(unreadable_reservation())
@@ -238,10 +239,10 @@ pub(super) enum Redirect {
 
 impl Redirect {
     fn of(error: &RedisError) -> Option<Self> {
-        let there = || Address::parse(error.redirect_node()?.0);
+        let target = || Address::parse(error.redirect_node()?.0);
         match error.code()? {
-            "MOVED" => there().map(Self::Moved),
-            "ASK" => there().map(Self::Ask),
+            "MOVED" => target().map(Self::Moved),
+            "ASK" => target().map(Self::Ask),
             "TRYAGAIN" => Some(Self::TryAgain),
             _ => None,
         }
@@ -254,8 +255,8 @@ impl CallFailure {
     }
 }
 
-/// Classifies a Redis error. A known code is not applied: a script writes only at its end, so one
-/// that fails has written nothing. An unknown code is maybe applied.
+/// Classifies a Redis error. With a known error code, the call was not applied: a script writes only at its end, so
+/// one that fails has written nothing. With an unknown code, it may have been applied.
 pub(super) fn classify(error: RedisError) -> CallFailure {
     let (kind, ends_connection, message) = match error.code().unwrap_or_default() {
         "OOM" => (ErrorKind::Refused, false, "Redis is full (OOM): it takes no reservations"),

@@ -154,7 +154,7 @@ impl Router {
         }
     }
 
-    /// How many records one script call may name: `wanted`, or one if Redis has shards. One address may hide them.
+    /// How many records one script call may use: `wanted`, or one if Redis has shards, even behind a single address.
     pub(super) fn records_per_call(&self, wanted: usize) -> usize {
         match self {
             Self::Single(node) if node.is_one_server() => wanted,

@@ -1,4 +1,4 @@
-//! The Lua scripts, and the encoding of their arguments.
+//! Assembles the Lua scripts of the Redis store, and encodes their arguments.
 //!
 //! The arguments are packed into one binary string. That is cheaper on both ends than separate
 //! arguments, and keeps every number exact.
@@ -59,14 +59,16 @@ pub(super) fn is_read(command: &redis::Cmd) -> bool {
 }
 
 impl Scripts {
+    /// Builds all scripts. `clock` is the Lua code that reads the time.
     fn with_clock(clock: &str) -> Self {
+        // `calls.lua` is a template. `usual` is a fast path for the most common cases, and `parts` handle all cases.
         let with_usual = |flags: &str, usual: &str, parts: &[&str]| {
             let record = include_str!("scripts/record.lua");
             let write = include_str!("scripts/write.lua");
-            let all = [&[record, write], parts].concat().join("\n");
+            let all_cases = [&[record, write], parts].concat().join("\n");
             let calls = include_str!("scripts/calls.lua")
                 .replace("--[[usual cases]]", usual)
-                .replace("--[[all cases]]", &all)
+                .replace("--[[all cases]]", &all_cases)
                 .replace("--[[notify]]", include_str!("scripts/notify.lua"));
             Script::new(&format!("#!lua{flags}\n{clock}\n{calls}"))
         };
@@ -77,6 +79,7 @@ impl Scripts {
                 "#!lua{flags}\nlocal function answer()\n{body}\nend\nreturn ARGV[3] .. answer()"
             ))
         };
+        // With `allow-oom`, a script still runs when Redis is out of memory, so that running requests can finish.
         let allow_oom = |parts: &[&str]| script(" flags=allow-oom", parts);
         let lease = include_str!("scripts/lease.lua");
         Self {
@@ -144,8 +147,9 @@ pub(super) trait ScriptedEvent: TypedEvent {
 /// The first two arguments of a call. The third is its number.
 #[derive(Debug, Default)]
 pub(super) struct ScriptArgs {
+    /// The packed values, in the order in which the script unpacks them.
     pub(super) head: Vec<u8>,
-    /// An answer or a label. Empty where there is none; an encoded answer never is.
+    /// The payload, usually an encoded response or a label. Empty if there is none; an encoded response is never empty.
     pub(super) answer: Vec<u8>,
 }
 

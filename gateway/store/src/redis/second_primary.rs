@@ -1,7 +1,8 @@
-//! Notices that a fixed address now leads to another primary than the open connections do.
+//! Warns if new connections to a fixed Redis address reach a different primary than the open connections do.
 //!
-//! That happens when a name is moved to a promoted replica while the old primary runs on. Heartbeats cannot show
-//! it, because each gateway finds its own. It is only a warning: nothing says which server is the right one.
+//! That happens when a DNS name is moved to a promoted replica while the old primary keeps running. Heartbeats cannot
+//! detect it, because each gateway finds its own heartbeat on the server that it uses. It is only a warning, because
+//! the gateway cannot know which server is the right one.
 
 use std::time::Instant;
 
@@ -13,7 +14,9 @@ use super::discovery::RECHECK_EVERY;
 use super::target::{Address, ServerOptions};
 
 pub(super) struct SecondPrimary {
+    /// When the servers were last compared.
     asked: Instant,
+    /// Whether that comparison found a second primary.
     is_there: bool,
 }
 
@@ -22,7 +25,8 @@ impl SecondPrimary {
         Self { asked: Instant::now(), is_there: false }
     }
 
-    /// Compares `open` with a new connection, unless that was done recently.
+    /// Compares the `run_id` of the server behind `open` with that behind a new connection, unless that was done
+    /// recently. Returns the warning if they differ.
     pub(super) async fn warning(
         &mut self,
         server: &ServerOptions,
@@ -31,13 +35,15 @@ impl SecondPrimary {
     ) -> Option<String> {
         if self.asked.elapsed() >= RECHECK_EVERY {
             let info = redis::cmd("INFO");
-            let own = tokio::time::timeout(server.connect_timeout, open.send_packed_command(&info));
-            let (own, new) = tokio::join!(own, query_once(server, address, &server.login, &info));
-            let [own, new] = [own.ok().and_then(Result::ok), new.ok()]
+            let current =
+                tokio::time::timeout(server.connect_timeout, open.send_packed_command(&info));
+            let (current, new) =
+                tokio::join!(current, query_once(server, address, &server.login, &info));
+            let [current, new] = [current.ok().and_then(Result::ok), new.ok()]
                 .map(|reply| primary_run_id(&redis::from_redis_value::<String>(reply?).ok()?));
             *self = Self {
                 asked: Instant::now(),
-                is_there: own.zip(new).is_some_and(|(own, new)| own != new),
+                is_there: current.zip(new).is_some_and(|(current, new)| current != new),
             };
         }
         self.is_there.then(|| {

@@ -1,7 +1,8 @@
 //! Tells whether a listing still talks to the Redis processes with which it began.
 //!
-//! A cursor of `SCAN` is a position in a hash table, and each process hashes with its own random seed. Another process
-//! accepts the cursor all the same, and skips records. So does a cluster whose slots have moved.
+//! A `SCAN` cursor is a position in a hash table, and each Redis process hashes with its own random seed. After a
+//! restart or a failover, the new process still accepts the cursor, but skips records. So does a cluster whose slots
+//! have moved. A listing's cursor therefore carries a *mark*, a digest of the servers, which must not change.
 
 use futures::future::try_join_all;
 use oncegate_core::{hex, unhex};
@@ -37,6 +38,7 @@ impl ServerMark {
                         "the primaries of the Redis Cluster are changing",
                     ));
                 }
+                // Hash each run of consecutive slots: its length, and the position of its owner.
                 for slots in map.owners().chunk_by(|owner, next| owner == next) {
                     let owner = primaries.iter().position(|node| Some(node.address()) == slots[0]);
                     hasher.update(format!("{} slots at {owner:?}\n", slots.len()));

@@ -82,9 +82,9 @@ impl SlotMap {
 
     /// Records a `MOVED` redirect.
     pub(super) fn record_moved(&mut self, slot: u16, primary: Address) {
-        let there = SlotRange { first: slot, last: slot, primary };
+        let moved = SlotRange { first: slot, last: slot, primary };
         self.ranges.retain(|range| (range.first, range.last) != (slot, slot));
-        self.ranges.insert(0, there);
+        self.ranges.insert(0, moved);
     }
 
     /// All primaries, without duplicates.
@@ -109,6 +109,7 @@ fn address_of(node: &Value, source: &Address) -> Option<Address> {
     let host = host.unwrap_or_default();
     let host = match host.as_str() {
         "" => source.host.clone(),
+        // Redis reports `?` if it does not know the node's endpoint.
         "?" => return None,
         _ => host,
     };

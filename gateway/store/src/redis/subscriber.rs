@@ -1,4 +1,4 @@
-//! The background task that owns the subscribed connection, and restores it.
+//! The background task that owns the Redis connection for Pub/Sub subscriptions, and restores it after a failure.
 //!
 //! The connection may be unused for hours, so it is [kept alive](super::keep_alive). It goes to the same
 //! server as the connections for records, and is given up with them. So it also leaves a primary that
@@ -31,7 +31,7 @@ pub(super) struct SubscriberTask {
     /// When to subscribe to all channels again. Set while a subscription may be missing.
     restore_at: Option<Instant>,
     backoff: ReconnectDelay,
-    /// The present outage is in the log.
+    /// Whether the current outage has been logged.
     has_warned: bool,
 }
 
@@ -40,7 +40,7 @@ struct Subscriber {
     stream: PubSubStream,
     primary: Primary,
     since: Instant,
-    /// When to send a command if there was no other. `None` until Redis has allowed a subscription.
+    /// When to send a keep-alive command, unless another is sent first. `None` until Redis has allowed a subscription.
     idle_at: Option<Instant>,
 }
 
@@ -74,7 +74,8 @@ impl SubscriberTask {
                 Input::Request(request) => self.handle(request).await,
                 Input::Broken => self.disconnect(),
                 Input::Restore => self.restore().await,
-                // A subscribed connection takes few commands, and `PING` is not among the user's rights.
+                // Keep the connection alive by unsubscribing from an unused channel. A subscribed connection accepts
+                // few commands, and `PING` is not among the user's rights.
                 Input::Idle => {
                     let unused = self.server.keyspace.channel(self.server.login.db(), "unused");
                     self.unsubscribe(&unused).await;
@@ -110,7 +111,7 @@ impl SubscriberTask {
 
     async fn handle(&mut self, request: Request) {
         match request {
-            // A slow connection attempt for each caller who has left would let requests pile up.
+            // The caller has stopped waiting. Connecting for each such request would be slow, and let requests pile up.
             Request::Subscribe(_, done) if done.is_closed() && self.subscriber.is_none() => {
                 self.restore_later();
             }

@@ -1,9 +1,9 @@
-//! Which certificates the servers may have.
+//! TLS settings for Redis, and which host names a server's certificate may have.
 //!
 //! Cluster nodes and sentinels usually announce IP addresses, but the certificate of a managed service has
 //! only the name that its clients are given. So a server that is reached by its IP address may also have a
-//! certificate for a name in the store's URL. This trusts nobody new: the servers with those names say where
-//! all others are.
+//! certificate for a name in the store's URL. This adds no trust: the servers with those names already tell the
+//! gateway where all the others are.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 
 use super::client_certificate::CertificateResolver;
 
-/// The TLS settings of a store whose URL has these hosts. The error continues a sentence about the store.
+/// The TLS settings of a store whose URL has these hosts. The error is the second half of a message about the store.
 pub(super) fn config(
     ca_pem: Option<&[u8]>,
     mut hosts: Vec<ServerName<'static>>,
@@ -37,7 +37,7 @@ pub(super) fn config(
     Ok(config)
 }
 
-/// Every check is that of `usual`. This only chooses the name.
+/// Leaves all checks to rustls's standard verifier, `usual`. It only chooses which host names to try.
 #[derive(Debug)]
 struct Verifier {
     usual: Arc<WebPkiServerVerifier>,

@@ -43,6 +43,7 @@ impl WriteCheck {
             }
             let failed = classify(refused);
             if failed.redirect.is_none() {
+                // The key belongs to another node of the cluster, so try the next name.
                 return Some(chain(&failed.error));
             }
             self.number = self.number.wrapping_add(1);
@@ -65,6 +66,7 @@ impl WriteCheck {
             self.script = None;
         }
         if with_wait {
+            // Waiting for no replicas returns at once, and tests the right to use `WAIT`.
             send(connection, redis::cmd("WAIT").arg(0).arg(1)).await?;
         }
         send(connection, redis::cmd("SET").arg(&name).arg("").arg("XX")).await
