@@ -1,11 +1,13 @@
-//! Which writes must be on the replicas before their call succeeds: in Redis with `wait_replicas`.
-//! PostgreSQL confirms every write, and asks here whether a call that changes nothing must write all the same.
+//! Decides which writes must be *confirmed*: the replicas must have them before their call succeeds.
 //!
-//! **Every write is confirmed, except those named here.** Each exception says why a failover may lose it.
-//! Two more never come here:
+//! The Redis store follows these rules if `wait_replicas` is set. In PostgreSQL every write is confirmed anyway.
+//! That store uses the rules to decide whether a call that changes nothing must still write, to get a confirmation.
 //!
-//! - A heartbeat is there to be lost: that is how a gateway notices a loss.
-//! - An addition to the ledger only counts, and a second attempt would count twice.
+//! **Every write is confirmed, except those listed here.** Each exception says why it may be lost in a failover.
+//! Two more kinds of write are never confirmed, and do not use this module:
+//!
+//! - Heartbeats. A gateway notices that the store has lost writes because its heartbeat is lost with them.
+//! - Additions to the ledger. They are only statistics, and a retry after a failed wait would count twice.
 
 use oncegate_core::{
     Dispatch, DispatchVerdict, Finish, FinishVerdict, Phases, Reassert, ReassertVerdict, Release,
@@ -15,24 +17,25 @@ use oncegate_core::{
 use crate::TypedEvent;
 use crate::metadata::MemoKind;
 
-/// What a call waits for.
+/// Which writes the replicas must have before a call succeeds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Confirm {
     /// The call's own write.
     Write,
-    /// The call found nothing left to do, and its caller takes that for success. An earlier attempt may have
-    /// done it without a confirmation.
+    /// The call found nothing left to do, and its caller treats that as success. But an earlier attempt may have
+    /// made the change without a confirmation, so the call waits for the writes before it.
     EarlierWrites,
     Nothing,
 }
 
 impl Confirm {
+    /// For `Store::erase`. `is_erased` is false if there was nothing left to erase.
     pub(crate) fn erasure(is_erased: bool) -> Self {
         if is_erased { Self::Write } else { Self::EarlierWrites }
     }
 
-    /// For a metadata value that now is as the caller wants it. `has_written` is false if it was to be
-    /// removed, and was not there.
+    /// For a successful change of a metadata value. `has_written` is false if the caller wanted to remove a value
+    /// that did not exist.
     pub(crate) fn metadata(name: &str, has_written: bool) -> Self {
         match MemoKind::of(name) {
             MemoKind::Rebuilt => Self::Nothing,
@@ -42,14 +45,14 @@ impl Confirm {
     }
 }
 
-/// An event, with what each of its verdicts waits for.
+/// An event that knows which confirmation each of its verdicts needs.
 pub(crate) trait Confirmed: TypedEvent {
     fn confirm(&self, verdict: &Self::Verdict) -> Confirm;
 }
 
 impl Confirmed for Reserve {
     fn confirm(&self, verdict: &ReserveVerdict) -> Confirm {
-        // Only this verdict lets the caller send. With two phases, `Dispatch` does.
+        // Only `Proceed` lets the caller send the request upstream. With two phases, `Dispatch` does that instead.
         let may_send =
             self.phases == Phases::One && matches!(verdict, ReserveVerdict::Proceed { .. });
         if may_send { Confirm::Write } else { Confirm::Nothing }
@@ -84,21 +87,23 @@ impl Confirmed for Resolve {
 }
 
 impl Confirmed for Renew {
-    /// Without it the lease ends sooner, and a lease never decides safety.
+    /// If a renewal is lost, the lease only ends sooner, and safety never depends on a lease.
     fn confirm(&self, _: &RenewVerdict) -> Confirm {
         Confirm::Nothing
     }
 }
 
 impl Confirmed for Reassert {
-    /// The request is under way whatever the replicas say. Its next renewal notices a second loss.
+    /// The request is already running, so waiting would protect nothing. If the record is lost again, the next
+    /// renewal notices that.
     fn confirm(&self, _: &ReassertVerdict) -> Confirm {
         Confirm::Nothing
     }
 }
 
 impl Confirmed for Release {
-    /// Without it the key stays held, which is safe. It also follows each reservation that was not confirmed.
+    /// If a release is lost, the key stays reserved, which is safe. A release also follows each reservation that
+    /// could not be confirmed, so it must work while replicas are missing.
     fn confirm(&self, _: &ReleaseVerdict) -> Confirm {
         Confirm::Nothing
     }

@@ -1,4 +1,5 @@
-//! The clauses S1… of the [crate documentation](crate) as functions, the same for every store.
+//! The test suite that every store must pass. Each function checks one clause of the contract in the
+//! [crate documentation](crate): `s01_…` checks clause S1, and so on.
 //!
 //! A store under test is wrapped as a [`Subject`], which can also move the store's clock and
 //! damage a record. [`conformance!`](crate::conformance!) makes one named test per clause:
@@ -84,6 +85,7 @@ macro_rules! conformance {
 
 const LEASE: Duration = Duration::from_secs(30);
 const RETENTION: Duration = Duration::from_secs(24 * 60 * 60);
+/// The smallest step of a store's clock.
 const TICK: Duration = Duration::from_micros(1);
 
 fn id(n: u8) -> Identity {
@@ -98,7 +100,7 @@ fn fingerprint(n: u8) -> Fingerprint {
     Fingerprint { version: 1, digest: [n; 32] }
 }
 
-/// A first caller's reservation.
+/// An ordinary reservation by owner `n`. All owners send the same fingerprint.
 fn reserve(n: u8) -> Reserve {
     Reserve {
         owner: owner(n),

@@ -141,6 +141,7 @@ pub struct EmbeddedStore {
     clock: Arc<Mutex<MonotonicClock>>,
     space: DiskSpace,
     free_bytes_min: u64,
+    /// Published by the writer thread.
     status: watch::Receiver<Status>,
     busy: BusyTimer,
     /// `None` after `close`. The lock is never held across an await.
@@ -347,10 +348,10 @@ impl Store for EmbeddedStore {
         limit: usize,
         filter: ScanFilter,
     ) -> StoreFuture<'a, Vec<(Identity, Record)>> {
-        let all = move |disk: &Disk, now: Timestamp| {
+        let list_all = move |disk: &Disk, now: Timestamp| {
             disk.list(None, Bounds::whole(limit), filter, now).map(|listed| listed.records)
         };
-        Box::pin(self.read(all))
+        Box::pin(self.read(list_all))
     }
 
     fn list<'a>(
@@ -454,11 +455,11 @@ impl Store for EmbeddedStore {
         }
     }
 
-    /// Serves the queued calls, then closes the files.
     fn warnings(&self) -> Vec<StoreWarning> {
         if self.health().ready { self.warnings.clone() } else { Vec::new() }
     }
 
+    /// Serves the queued calls, then closes the files.
     fn close<'a>(&'a self) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             // The writer ends when its queue is dropped.
@@ -469,7 +470,7 @@ impl Store for EmbeddedStore {
             }
             let mut status = self.status.clone();
             // An error means that the writer is already gone.
-            let _ = status.wait_for(|now| matches!(now, Status::Closed)).await;
+            let _ = status.wait_for(|current| matches!(current, Status::Closed)).await;
         })
     }
 }

@@ -1,4 +1,6 @@
 //! Links each event type to its verdict type, for code that is generic over events.
+//!
+//! An *event* is a request to change a record, such as `Reserve`. Its *verdict* is the store's reply.
 
 use oncegate_core::{
     Dispatch, DispatchVerdict, Event, Finish, FinishVerdict, Identity, Reassert, ReassertVerdict,

@@ -1,4 +1,7 @@
 //! Heartbeats, which gateways write to a store to detect that it has lost data.
+//!
+//! Each write of a heartbeat number returns the previous one. If that is not the number which the gateway wrote last,
+//! the store has lost writes. A *shard* is a part of a store that can lose data on its own, such as a Redis primary.
 
 use std::time::Duration;
 

@@ -1,6 +1,7 @@
-//! What the gateway's own crates share. These names may change in any release.
+//! Exports for the gateway's own crates only. These names may change in any release.
 //!
-//! The macros write those methods of a store or a wrapper that differ only in their signature.
+//! The macros generate the repetitive methods of an `impl Store`. `forward!` delegates methods to an inner store, and
+//! `event_methods!` sends all events to one generic method. Both get each method's signature from `signature!`.
 
 pub use crate::metadata::{MemoKind, names as metadata_names};
 pub use crate::postgres::{PostgresConfig, PostgresStore, TableCreation};
@@ -16,6 +17,7 @@ macro_rules! __forward {
     ($this:ident, $inner:expr => $($name:ident),+ $(,)?) => {
         $($crate::__forward!(@ $this, $inner, $name);)+
     };
+    // The rules that begin with `@` generate one method each. The first three have unusual signatures.
     (@ $this:ident, $inner:expr, reconnects) => {
         fn reconnects(&$this) -> u64 {
             $crate::Store::reconnects($inner)
@@ -35,6 +37,7 @@ macro_rules! __forward {
             $crate::Store::close($inner)
         }
     };
+    // Any other method: `signature!` looks it up, and calls the last rule with the result.
     (@ $this:ident, $inner:expr, $name:ident) => {
         $crate::__signature!($name => $crate::__forward, @ $this, $inner,);
     };
@@ -71,11 +74,13 @@ macro_rules! __signature {
     ($name:ident => $define:path, $($own:tt)*) => {
         $crate::__signature!($name [$name $define, $($own)*]);
     };
-    // `$to` carries the name and the macro to the rule that calls it.
+    // `$to` is `[method macro, arguments]` from the first rule. The rules pass it on unchanged. This one expands
+    // the short form that the event methods use.
     ($to:tt $event:ident => $verdict:ident) => {
         $crate::__signature!($to (id: &'a oncegate_core::Identity, event: oncegate_core::$event)
             -> oncegate_core::$verdict);
     };
+    // The last step: call the macro with the signature. The rules below are the table of signatures.
     ([$name:ident $define:path, $($own:tt)*] $($signature:tt)+) => {
         $define!($($own)* $name $($signature)+);
     };

@@ -1,18 +1,21 @@
-//! What a gateway stores beside a reservation, so that an operator can trace it later.
+//! Labels: what a gateway stores beside a reservation, so that an operator can trace its request later.
+//!
+//! A label has *digests* of the request's key and caller, and may have a *secret*, such as the key itself.
+//! It is stored in this form, with sizes in bytes:
 //!
 //! ```text
 //! owner (16), length of the digests (4, big-endian), digests, secret
 //! ```
 //!
-//! No bytes stand for no label. A release without labels changes records and leaves their labels, so
-//! a stored label counts only as far as its record allows: see [`kept`]. The Redis scripts mirror
-//! these rules.
+//! Empty bytes mean that there is no label. An older release that knows no labels changes records without updating
+//! their labels. So the record's owner and state decide how much of a stored label is valid: see [`kept`]. The Redis
+//! scripts implement the same rules.
 
 use oncegate_core::{Fence, OwnerToken, Record, State, Timestamp, TombstoneReason};
 
 use crate::record::StoredRecord;
 
-/// The limit for each part of a [`Label`], before it is sealed.
+/// The size limit for each part of a [`Label`], before encryption.
 pub const LABEL_BYTES_MAX: usize = 16 << 10;
 
 /// Two values that a store keeps beside a record, without reading them. See
@@ -64,7 +67,7 @@ fn decode(stored: &[u8], owner: OwnerToken) -> Option<Label> {
     Label::from_body(stored.strip_prefix(&owner.0)?)
 }
 
-/// The part of a stored label that this record keeps.
+/// The part of a stored label that is valid for this record, in stored form. Empty if it belongs to another owner.
 pub(crate) fn kept(stored: &[u8], record: &Record) -> Vec<u8> {
     let owner = record.claim.owner;
     let Some(label) = decode(stored, owner) else { return Vec::new() };
@@ -117,12 +120,14 @@ impl Erase {
             State::Unknown { at, reason, answer: Some(_) } => {
                 (State::Unknown { at, reason, answer: None }, label.digests)
             }
+            // The request is still running.
             State::Claimed { lease_until } | State::Dispatched { lease_until }
                 if now < lease_until =>
             {
                 return None;
             }
             State::Expired { .. } => return None,
+            // These have no response, so only the label's secret can be erased.
             State::Claimed { .. }
             | State::Dispatched { .. }
             | State::Tombstone { .. }

@@ -5,6 +5,8 @@
 //! transition and writes the result. There is no plain get or set for records, so callers cannot
 //! race each other.
 //!
+//! Such a change is called an *event*, and the store's reply is its *verdict*.
+//!
 //! - [`EmbeddedStore`]: on the local disk, for one gateway. Durable before it answers.
 //! - [`RedisStore`]: shared by many gateways.
 //! - `internal::PostgresStore`: shared by many gateways, on disk.

@@ -1,4 +1,4 @@
-//! The in-memory store: the core's transition behind a mutex.
+//! The in-memory store: hash maps behind a mutex, changed by the state machine of `oncegate-core`.
 //!
 //! It is for tests and for trying a policy. It loses everything when the process ends, so the
 //! gateway does not offer it.

@@ -1,20 +1,23 @@
-//! What a metadata value means for safety, by its name.
+//! Classifies *metadata* by its name: the named values that gateways store beside the records, also called *memos*.
 //!
-//! **A value is confirmed like a reservation, and moves with the records, unless it is named here.** So a
-//! new value, or one of a later release, is kept safe without an entry. A new lock needs one: a copy cannot
-//! read how long a value has left, and gives it a long lifetime.
+//! The class decides whether a write is *confirmed* (waits for the replicas), and whether the value is copied when
+//! the records are moved to another store.
+//!
+//! **A value is confirmed and copied unless it is listed here.** So a new value, or one of a later release, is safe
+//! without an entry. A new lock does need an entry: a copy cannot read how long a value has left, and would give the
+//! lock a long lifetime.
 
 pub mod names;
 
-/// What a store and a copy do with a metadata value.
+/// Whether a metadata value is confirmed, and whether it is copied to another store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemoKind {
     /// Belongs to the records. It is confirmed, and it is copied with them.
     OfRecords,
-    /// Says what state this one store is in. It is confirmed, and never copied.
+    /// Describes the state of this particular store. It is confirmed, and never copied.
     OfStore,
-    /// Gateways make it again if it is lost, and need it while replicas are missing. It is neither confirmed
-    /// nor copied.
+    /// Gateways rebuild it if it is lost, and must be able to write it while replicas are missing. It is neither
+    /// confirmed nor copied.
     Rebuilt,
 }
 
@@ -26,7 +29,7 @@ impl MemoKind {
             number.is_some_and(|number| number.bytes().all(|digit| digit.is_ascii_hexdigit()))
         };
         match name {
-            // The marks and the lock of a move, and what an embedded store knows about its directory.
+            // The lock and the marks of a move to another store, and what an embedded store knows about its directory.
             names::MOVE_LOCK | names::NAMESPACE | names::BACKUP => Self::OfStore,
             _ if is_numbered(names::MOVE_MARK_PREFIX, 1) => Self::OfStore,
             // The gateways and their profiles.
@@ -38,7 +41,7 @@ impl MemoKind {
             // Locks that only save background work.
             names::SCAN_LOCK => Self::Rebuilt,
             _ if name.starts_with(names::PROBE_LOCK_PREFIX) => Self::Rebuilt,
-            // What each caller has been told. Without it, a repeat is a duplicate.
+            // Which responses each caller has received. If that is lost, a deliberate repeat counts as a duplicate.
             _ if is_numbered(names::DELIVERIES_PREFIX, 32) => Self::Rebuilt,
             // Only warnings depend on it.
             names::PROTECTED_ENDPOINTS => Self::Rebuilt,

@@ -1,7 +1,10 @@
-//! Records as stored bytes, to copy them from one store to another.
+//! Access to records as stored bytes, to copy them from one store to another.
 //!
-//! This bypasses the protocol, so a target must not be in use. Nothing is decrypted, and only a
-//! record's header is read: sealed and unreadable records are copied as they are.
+//! This bypasses the protocol, so no gateway may be using the target store. Nothing is decrypted, and only a
+//! record's header is parsed: encrypted (*sealed*) and unreadable records are copied as they are.
+//!
+//! A record is copied with its *label*, which lets operators trace its request. A *marker* is what remains of a
+//! record after its retention, on routes that refuse expired keys.
 
 use oncegate_core::{Identity, Record, State, Timestamp};
 
@@ -57,7 +60,7 @@ pub enum Extent {
 }
 
 impl Extent {
-    /// One byte more than the longest header shows whether anything follows it.
+    /// How many bytes to read. One byte beyond the longest header shows whether a response follows it.
     pub(crate) fn bytes_max(self) -> usize {
         match self {
             Self::Header => HEAD_LEN_2 + 1,
@@ -78,7 +81,8 @@ pub struct RawRecord {
 }
 
 impl RawRecord {
-    /// The record as it is at `now`: itself, its marker, or nothing. `bytes` are the first of `len`.
+    /// The record as it is at `now`: itself, its marker, or nothing. `len` is the length of the whole record, and
+    /// `bytes` may be only its beginning.
     pub(crate) fn new(bytes: &[u8], len: usize, label: &[u8], now: Timestamp) -> Option<Self> {
         let Some(header) = header_of(bytes) else {
             let bytes = bytes.to_vec();
@@ -108,17 +112,19 @@ impl RawRecord {
         self.is_running
     }
 
-    /// Whether two exports of the same extent are of the same record. Every change of an answer also
-    /// changes the header. That is not known of an unreadable record, which equals no other.
+    /// Whether two exports of the same extent show the same record. The header is enough, because every change of a
+    /// response also changes the header. That is not certain for an unreadable record, so it never counts as the same.
     pub fn is_same_as(&self, other: &Self) -> bool {
         self.header.is_some()
             && (self.len, &self.bytes, &self.label) == (other.len, &other.bytes, &other.label)
     }
 }
 
+/// Parses only the header of a record, by decoding it with an empty response in place of the real one.
 fn header_of(bytes: &[u8]) -> Option<Record> {
     /// A sealed answer without content.
     const EMPTY_ANSWER: &[u8] = &[2];
+    // The first byte of the record is its version. So is the first byte of the response: 1 is plain, 2 is sealed.
     let len = if bytes.first() == Some(&1) { HEAD_LEN } else { HEAD_LEN_2 };
     let (header, answer) = bytes.split_at_checked(len)?;
     let answer = match answer.first() {

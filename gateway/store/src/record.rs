@@ -204,6 +204,7 @@ pub fn encode(record: &Record) -> Vec<u8> {
     encode_after(&[], record)
 }
 
+/// The header's fields `moment`, `status` and `reason` for this state.
 fn details(state: &State) -> (Timestamp, u16, u8) {
     match state {
         State::Claimed { lease_until } | State::Dispatched { lease_until } => (*lease_until, 0, 0),
@@ -216,6 +217,7 @@ fn details(state: &State) -> (Timestamp, u16, u8) {
 
 /// A fingerprint as it is stored in the header.
 pub(crate) fn fingerprint_bytes(fingerprint: &Fingerprint) -> [u8; 33] {
+    // The first byte keeps the version, and the digest overwrites the rest.
     let mut bytes = [fingerprint.version; 33];
     bytes[1..].copy_from_slice(&fingerprint.digest);
     bytes
@@ -388,6 +390,7 @@ fn push_sized(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
+/// Appends a length as LEB128: seven bits in each byte, with the high bit set if another byte follows.
 fn push_len(out: &mut Vec<u8>, mut len: usize) {
     loop {
         let low = (len & 0x7f) as u8;

@@ -1,5 +1,5 @@
-//! A store wrapper that encrypts records. A reader of the store, its disk or its backups learns no
-//! answer, and no fingerprint to test guesses against.
+//! A store wrapper that encrypts (*seals*) records, and decrypts (*opens*) them. Somebody who reads the store, its disk
+//! or its backups learns no response (`Answer`), and no fingerprint to test guesses against.
 //!
 //! - **Answers** are encrypted and authenticated, and bound to their identity and kind (finished or
 //!   ambiguous). An answer that is changed or moved to another record does not open. See
@@ -101,6 +101,7 @@ pub struct SealedStore {
     ring: Arc<Keyring>,
     options: SealedOptions,
     compresses: bool,
+    /// The causes that `log_once` has logged.
     logged: Mutex<HashSet<String>>,
 }
 
@@ -113,8 +114,8 @@ impl SealedStore {
         Self { inner, ring: Arc::new(ring), options, compresses: false, logged: Mutex::default() }
     }
 
-    /// Whether answers of more than 1 KiB are compressed, sealed or not. For sealed ones,
-    /// [`SealedOptions::compress_above`] comes first.
+    /// Whether responses of more than 1 KiB are compressed, sealed or not. For sealed ones,
+    /// [`SealedOptions::compress_above`] takes precedence.
     #[must_use]
     pub fn with_compression(self, compresses: bool) -> Self {
         Self { compresses, ..self }
@@ -135,7 +136,7 @@ impl SealedStore {
         self.ring.seal_fingerprint(id, &plain)
     }
 
-    /// The form in which an answer is stored, if that is not the answer itself.
+    /// The sealed or compressed form of a response. `None` if it is stored as it is.
     fn stored_form(
         &self,
         id: &Identity,
@@ -165,6 +166,8 @@ impl SealedStore {
         }
     }
 
+    /// Reserves with the fingerprint's tag under the current key. An existing record may have been written under
+    /// another key, which looks like a mismatch. In that case, tries again with the form that the record has.
     async fn reserve_with_any_key(
         &self,
         id: &Identity,
@@ -260,7 +263,7 @@ impl SealedStore {
                 let answer = self.open(id, AnswerKind::Ambiguous, answer);
                 (at, answer.map(|answer| State::Unknown { at, reason, answer: Some(answer) }))
             }
-            // Its retries get *unknown* too, because their fingerprints cannot be compared.
+            // The fingerprint's key is missing. Retries get *unknown* for that reason, so show the record as unknown.
             State::Tombstone { at, .. }
                 if matches!(self.ring.read(&record.fingerprint), StoredFingerprint::Foreign) =>
             {

@@ -54,9 +54,10 @@ impl Subscription {
     pub async fn recv(&mut self) -> Option<Vec<u8>> {
         loop {
             let (message, _room) = self.messages.recv().await?;
-            let kept = self.filters.iter_mut().try_fold(message, |message, filter| filter(message));
-            if kept.is_some() {
-                return kept;
+            let filtered =
+                self.filters.iter_mut().try_fold(message, |message, filter| filter(message));
+            if filtered.is_some() {
+                return filtered;
             }
         }
     }

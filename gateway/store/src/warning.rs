@@ -1,4 +1,6 @@
-//! The warnings of a store, each with its kind. The released `Health` has only their texts.
+//! A store's warnings for the operator, each with its kind.
+//!
+//! `Health` is part of the released API and has only the texts, so the kinds need a separate type.
 
 /// One warning for the operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,7 +17,7 @@ pub struct StoreWarning {
 pub enum WarningKind {
     /// The store may lose records, or refuse requests.
     Risk,
-    /// The same, but only by a default of the server that many operators accept.
+    /// Like `Risk`, but the only cause is a default setting of the server that many operators accept.
     DefaultSetting,
     /// This process has created the store.
     NewStore,
@@ -27,13 +29,13 @@ pub enum WarningKind {
 }
 
 impl StoreWarning {
-    /// A warning of the usual kind.
+    /// A warning of the kind `Risk`.
     pub fn risk(text: String) -> Self {
         Self { kind: WarningKind::Risk, text }
     }
 }
 
-/// For a store whose warnings are all of the usual kind.
+/// Turns texts into warnings of the kind `Risk`.
 pub(crate) fn risks(texts: Vec<String>) -> Vec<StoreWarning> {
     texts.into_iter().map(StoreWarning::risk).collect()
 }

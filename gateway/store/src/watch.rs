@@ -4,7 +4,7 @@ use std::fmt;
 
 use tokio::sync::watch;
 
-/// A subscription to the endings of one identity. Dropping it unsubscribes.
+/// Notifies when the execution of one record ends or is released. Dropping it unsubscribes.
 ///
 /// A notification is only a hint, so read the record afterwards. It may come without a change, and
 /// it may be lost in a failover, so every waiter needs its own deadline.

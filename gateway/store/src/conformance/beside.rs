@@ -1,4 +1,7 @@
-//! The clauses for what stands beside the protocol: labels, swaps of metadata, and erasing.
+//! Conformance tests for clauses S24 to S26 of the store contract: labels, compare-and-swap of metadata, and erasing.
+//!
+//! A *label* is data that a store keeps beside a record, so that operators can trace its request. The clauses are
+//! in the crate documentation, and helpers such as `reserve` and `id` are in the parent module.
 
 use super::*;
 use crate::Label;
@@ -11,6 +14,7 @@ fn without_secret(n: u8) -> Label {
     Label { secret: Vec::new(), ..label(n) }
 }
 
+/// Ends an execution with an unknown outcome.
 fn lost(claim: Claim, answer: Option<Answer>) -> Finish {
     ending(claim, Ending::Unknown { reason: UnknownReason::AmbiguousStatus, answer })
 }
@@ -26,10 +30,12 @@ impl Unwrapped<'_> {
         Claim { owner, fence }
     }
 
+    /// Reads the label as owner `n`.
     async fn label(&self, id: &Identity, n: u8) -> Option<Label> {
         self.0.label(id, owner(n)).await.unwrap_or_else(|error| panic!("label: {error:?}"))
     }
 
+    /// Erases the response. A completed record gets the status 201 and the digests of `label(9)`.
     async fn erase(&self, id: &Identity, fence: Fence) -> bool {
         let erased = self.0.erase(id, fence, 201, label(9).digests).await;
         erased.unwrap_or_else(|error| panic!("erase: {error:?}"))
@@ -62,7 +68,7 @@ pub async fn s24_a_label_belongs_to_its_reservation(subject: &dyn Subject) {
     assert_eq!(store.label(&id, 4).await, None, "a release removes the label");
 }
 
-/// S24: renewals and unknown endings carry the label along.
+/// S24: the label stays through renewals and an unknown outcome, until the record expires.
 pub async fn s24_a_label_lives_as_long_as_its_record(subject: &dyn Subject) {
     let store = unwrapped(subject);
     let refusing = Reserve { refuse_for: REFUSE_FOR, ..two_phase(1) };

@@ -80,6 +80,7 @@ fn unfinished(to: &Path) -> Result<PathBuf, Error> {
     Ok(to.with_file_name(name))
 }
 
+/// Creates a store at `path`, and copies all entries of `from` into it.
 fn fill(from: &Disk, path: &Path, monitor: &mut SpaceMonitor) -> Result<Backup, Error> {
     let to = disk::open(path, from.sizes())?.disk;
     let mut copied = Backup { records: 0, bytes: 0 };
@@ -100,6 +101,7 @@ fn fill(from: &Disk, path: &Path, monitor: &mut SpaceMonitor) -> Result<Backup, 
             return Err(Error::new(ErrorKind::Refused, Certainty::NotApplied, message));
         }
         let full = std::mem::replace(&mut changes, to.write_batch(0));
+        // The time to store as the clock is known only at the end. The last batch writes it.
         full.commit(Timestamp(0)).map_err(|error| write_error(path, error))
     })?;
     changes.commit(latest).map_err(|error| write_error(path, error))?;

@@ -1,4 +1,8 @@
-//! What one batch of the writer has read and changed. Each call sees the changes of earlier ones.
+//! One batch of the embedded store's writer thread: calls that are applied in memory and then committed together.
+//!
+//! The batch caches what it has read and changed, so each call sees the changes of earlier ones. Each record also has
+//! an entry in the *expiry index*, under the time at which the sweep is `due` to check it. The value of that entry is
+//! the record's *label*, which lets operators trace the request. See the module `disk` for the layout.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry as MapEntry;
@@ -11,8 +15,8 @@ use crate::label::{self, Erase};
 use crate::record::{StoredRecord, step};
 use crate::{Certainty, Error, ErrorKind};
 
-/// An index entry is moved if its record now expires this much earlier. The usual ending shortens a
-/// record's life by less than a lease, which is not worth a write.
+/// An index entry is moved only if its record now expires more than this much earlier. Finishing a request usually
+/// shortens its record's life by less than a lease, which is not worth a write.
 const DUE_SLACK: Duration = Duration::from_secs(10 * 60);
 
 /// Whether a verdict may be given before the batch is synced.
@@ -21,7 +25,7 @@ pub(super) enum ReplyTiming {
     AfterSync,
 }
 
-/// A conditional change that is no event of the protocol.
+/// A conditional write other than the protocol's events (reserve, finish and so on).
 pub(super) enum Edit {
     /// See [`crate::Store::erase`].
     Erase(Identity, Erase),
@@ -32,12 +36,13 @@ pub(super) enum Edit {
 pub(super) struct Batch<'a> {
     disk: &'a Disk,
     now: Timestamp,
-    /// Set if disk space is too low for new reservations.
+    /// The error message for new reservations, if disk space is too low for them.
     shortage: Option<String>,
     entries: HashMap<Identity, BatchEntry>,
-    /// The changed values, and when they expire.
+    /// The changed metadata values by name, and when they expire. `None` removes a value.
     metadata: HashMap<String, (Option<Vec<u8>>, Timestamp)>,
-    /// Counts a record again for each call, because each call may copy its answer.
+    /// The size of the records that calls have used. A record counts again for each call, because each call may copy
+    /// its response.
     pub(super) bytes_read: usize,
 }
 
@@ -45,9 +50,9 @@ struct BatchEntry {
     stored: Option<StoredRecord>,
     /// The size of the record on disk, in bytes.
     len: usize,
-    /// The time in the expiry index of the record on disk.
+    /// The time under which the record on disk is in the expiry index.
     due: Option<Timestamp>,
-    /// The stored form of the label, if this batch has changed it.
+    /// The encoded label, if this batch has changed it. Empty bytes remove the label.
     label: Option<Vec<u8>>,
     changed: bool,
 }
@@ -68,7 +73,7 @@ impl<'a> Batch<'a> {
         Ok(cached)
     }
 
-    /// `label` is the stored form of a reservation's label.
+    /// Applies an event in memory. `label` is the encoded label of a reservation, or empty.
     pub(super) fn apply(
         &mut self,
         id: &Identity,
@@ -85,7 +90,7 @@ impl<'a> Batch<'a> {
         }
         let is_granted = matches!(verdict, Verdict::Reserve(ReserveVerdict::Proceed { .. }));
         match next {
-            // A repeated reservation.
+            // The same owner has repeated its reservation. The record stays, but the label is written again.
             Next::Keep if is_granted && !label.is_empty() => {
                 (cached.label, cached.changed) = (Some(label), true);
             }
@@ -156,6 +161,7 @@ impl BatchEntry {
         }
     }
 
+    /// The current encoded label, from this batch or else from the disk.
     fn label(&self, disk: &Disk, id: &Identity) -> Result<Vec<u8>, Error> {
         match (&self.label, self.due) {
             (Some(label), _) => Ok(label.clone()),
@@ -173,6 +179,7 @@ impl BatchEntry {
         })
     }
 
+    /// Replaces or removes the record. If `label` is `None`, the label stays as it is.
     fn change(&mut self, record: Option<Record>, label: Option<Vec<u8>>) {
         self.stored = record.map(StoredRecord::Readable);
         self.label = label.or(self.label.take());
@@ -181,13 +188,15 @@ impl BatchEntry {
 
     fn write(&self, id: &Identity, changes: &mut WriteBatch<'_>) {
         match (&self.stored, &self.label, self.due) {
+            // The label has not changed, so the index entry needs no write.
             (Some(StoredRecord::Readable(record)), None, Some(due)) => changes.put(id, due, record),
-            (Some(StoredRecord::Readable(record)), label, before) => {
-                let kept = before.filter(|due| *due <= record.expires_at.after(DUE_SLACK));
-                if let (Some(before), None) = (before, kept) {
-                    changes.unindex(before, id);
+            // The record is new or its label has changed. Either way, the index entry is written too.
+            (Some(StoredRecord::Readable(record)), label, old_due) => {
+                let reused_due = old_due.filter(|due| *due <= record.expires_at.after(DUE_SLACK));
+                if let (Some(old_due), None) = (old_due, reused_due) {
+                    changes.unindex(old_due, id);
                 }
-                let due = kept.unwrap_or(record.expires_at);
+                let due = reused_due.unwrap_or(record.expires_at);
                 changes.put(id, due, record);
                 changes.index_labelled(due, id, label.as_deref().unwrap_or_default());
             }

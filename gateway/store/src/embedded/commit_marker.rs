@@ -29,8 +29,9 @@ pub(super) struct CommitMarker {
     file: File,
     salt: Salt,
     number: u64,
+    /// The value of `number` at the last sync.
     synced: u64,
-    /// A later write must not hide that.
+    /// Set once a write by somebody else was seen, because our next write would hide it.
     was_overwritten: bool,
 }
 
@@ -74,7 +75,7 @@ impl CommitMarker {
         self.number
     }
 
-    /// Whether somebody else has written to the file, as a copy over the directory does.
+    /// Whether somebody else has written to the file, for example by copying a backup over the directory.
     pub(super) fn is_overwritten(&self) -> bool {
         let mut slot = [0; SLOT_LEN];
         let at = SLOTS[usize::from(self.number % 2 == 1)];

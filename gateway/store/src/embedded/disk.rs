@@ -1,4 +1,4 @@
-//! The files of the store, and access to the engine (`fjall`).
+//! The files of the embedded store, and access to its key-value engine (`fjall`).
 //!
 //! ```text
 //! <path>/format          "oncegate store 3", and 16 random bytes in hexadecimal, the salt
@@ -20,8 +20,8 @@
 //! it if the record has not expired yet. The record repeats `due`, so that its index entry can be
 //! removed with it.
 //!
-//! A label is the value of its record's index entry. So it needs no tree of its own, and a release
-//! without labels also removes it with the record.
+//! A record's *label*, which lets operators trace its request, is the value of its index entry. So labels need no
+//! tree of their own, and an older release that knows no labels still removes them with their records.
 
 mod metadata;
 mod raw;
@@ -412,8 +412,10 @@ impl Disk {
         for tree in [Tree::Records, Tree::Due, Tree::Meta] {
             for item in snapshot.iter(self.tree(tree)) {
                 let (key, value) = item.into_inner().map_err(read_error)?;
-                // Each batch writes these two for its own store.
-                if tree != Tree::Meta || ![CLOCK, MARK].iter().any(|own| own.as_bytes() == &*key) {
+                // Skip the clock and the batch mark. The target store writes its own with every batch.
+                if tree != Tree::Meta
+                    || ![CLOCK, MARK].iter().any(|skipped| skipped.as_bytes() == &*key)
+                {
                     take(tree, &key, &value)?;
                 }
             }

@@ -1,4 +1,4 @@
-//! Verifies the engine's journal before the engine opens it.
+//! Verifies the journal (write-ahead log) of the embedded store's engine, `fjall`, before the engine opens it.
 //!
 //! The engine treats anything that it cannot parse as the end of the journal, and truncates the
 //! file there. That is right for a write that a power loss interrupted. But after a corrupt byte in
@@ -8,8 +8,8 @@
 //! - Every batch matches the engine's checksum.
 //! - Every batch has a plausible sequence number. The checksum does not cover it, and the engine
 //!   skips a batch whose number is too low.
-//! - Every batch has our *mark*: the store's salt and the batch number. The numbers have no gap,
-//!   even between files.
+//! - Every batch has our *mark*: the store's *salt* (random bytes chosen when it was created) and the batch number.
+//!   The numbers have no gap, even between files.
 //! - The tail of a file is zeros (the engine preallocates) or one interrupted batch. A mark of a
 //!   later batch in the tail would prove that this batch was synced, and is now corrupt.
 //! - The last acknowledged batch is intact; see [`super::commit_marker`].
@@ -96,9 +96,9 @@ pub(super) fn check(
         }
         let tail = bytes.get(at..).unwrap_or_default();
         if let Some(end) = last_nonzero(tail) {
-            let done = last.as_ref().map(|batch| batch.number);
+            let last_intact = last.as_ref().map(|batch| batch.number);
             let tail = tail.get(..=end).unwrap_or_default();
-            check_interrupted(tail, salt, done, acknowledged)
+            check_interrupted(tail, salt, last_intact, acknowledged)
                 .map_err(|why| damage(&path, at, &why))?;
             tails.push(Tail { path, from: at as u64 });
         }
@@ -139,18 +139,18 @@ fn last_nonzero(tail: &[u8]) -> Option<usize> {
     tail.get(..used)?.iter().rposition(|byte| *byte != 0)
 }
 
-/// Checks that the tail can be the interrupted batch that followed batch `done`.
+/// Checks that the tail can be the interrupted batch that followed batch number `last_intact`.
 fn check_interrupted(
     tail: &[u8],
     salt: &Salt,
-    done: Option<u64>,
+    last_intact: Option<u64>,
     acknowledged: u64,
 ) -> Result<(), String> {
     let marks: Vec<u64> = marks(tail, salt).collect();
     let (Some(first), Some(last)) = (marks.iter().min(), marks.iter().max()) else {
         return Ok(());
     };
-    let next = done.map_or(*first, |done| done + 1);
+    let next = last_intact.map_or(*first, |last_intact| last_intact + 1);
     if *last > next {
         return Err(format!("batch {next} is damaged, and batch {last} came after it"));
     }
@@ -204,6 +204,7 @@ fn damage(path: &Path, at: usize, why: &str) -> CheckError {
 /// Parses the batch at the start of `bytes`. `None` unless it is intact.
 fn read_batch(bytes: &[u8], salt: &Salt) -> Option<JournalBatch> {
     let mut cursor = Cursor(bytes);
+    // The tags 1, 2 and 3 begin a batch, an item and a batch's end. See the format at the top of this file.
     if cursor.u8()? != 1 {
         return None;
     }
@@ -231,10 +232,10 @@ fn read_batch(bytes: &[u8], salt: &Salt) -> Option<JournalBatch> {
         return None;
     }
     let checksum = cursor.u64_le()?;
-    let whole = cursor.take(TRAILER.len())? == TRAILER
+    let is_intact = cursor.take(TRAILER.len())? == TRAILER
         && xxh3_64(bytes.get(START_LEN..START_LEN + items_len)?) == checksum;
     let len = START_LEN + items_len + END_LEN;
-    let BatchMark { number, sequence_min } = mark.filter(|_| whole)?;
+    let BatchMark { number, sequence_min } = mark.filter(|_| is_intact)?;
     let between = sequence.checked_sub(sequence_min)?;
     (between <= SEQUENCES_BETWEEN_MAX).then_some(JournalBatch { len, sequence, number })
 }

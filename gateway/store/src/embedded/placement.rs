@@ -1,7 +1,7 @@
 //! Notices that the store's directory was deleted, moved or replaced.
 //!
-//! Open files stay usable then. The store would go on writing records that no later start finds, and the engine
-//! would put its next tables into whatever has that path now.
+//! Files that are already open stay usable in that case. The store would go on writing records that it cannot find
+//! after a restart, and the engine would put its next tables into whatever directory now has that path.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -11,10 +11,12 @@ use std::path::{Path, PathBuf};
 /// The engine writes this file once, when it creates a store.
 const FILE: &str = "data/version";
 
+/// Remembers which file was at the path when the store was opened.
 pub(super) struct Placement {
     path: PathBuf,
+    /// The file's device and inode.
     identity: (u64, u64),
-    /// While it is open, no other file gets its inode.
+    /// Keeps the file open, so that no other file can get its inode.
     _file: File,
 }
 

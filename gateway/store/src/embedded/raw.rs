@@ -1,4 +1,6 @@
-//! [`RawStore`] for the embedded store. Only one process has it open, so writes need no deadline.
+//! [`RawStore`] for the embedded store: exports and imports records as bytes, for copies between stores.
+//!
+//! Only one process has this store open, so writes ignore their deadline.
 
 use oncegate_core::{Identity, Timestamp};
 

@@ -57,7 +57,7 @@ fn reopen(writer: Writer) -> Option<Writer> {
             continue;
         }
         if placement.is_lost() {
-            // Somebody has made room by deleting the store. Opening would create an empty one.
+            // Somebody has freed space by deleting the store. Opening would create an empty one.
             status_tx.set_displaced(true);
         } else if monitor.may_reopen() {
             match disk::open(&path, sizes) {
@@ -79,7 +79,7 @@ fn reopen(writer: Writer) -> Option<Writer> {
 }
 
 impl Message {
-    /// Replies with an error that is not applied.
+    /// Replies with an error that says that the call was not applied.
     fn refuse(self, why: &str) {
         let error = || super::writer::broken(why);
         // The caller may have stopped waiting.

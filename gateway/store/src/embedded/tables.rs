@@ -1,4 +1,6 @@
-//! Verifies the engine's tables and table lists before the engine opens them.
+//! Verifies the data files of the embedded store's engine, `fjall`, before the engine opens them.
+//!
+//! The engine keeps each *tree* (keyspace) in immutable files called *tables*. A *list* says which tables are current.
 //!
 //! The engine stores a checksum of each list and each table, but checks neither when it opens. A
 //! corrupt list could name too few tables, and the engine would delete the rest as orphans. It
@@ -69,8 +71,8 @@ pub(super) fn check(data: &Path, bytes_max: u64) -> Result<UncheckedTables, Chec
 }
 
 fn trees(data: &Path) -> Result<Vec<PathBuf>, CheckError> {
-    let folder = data.join("keyspaces");
-    let entries = fs::read_dir(&folder).map_err(|error| missing(&folder, error))?;
+    let directory = data.join("keyspaces");
+    let entries = fs::read_dir(&directory).map_err(|error| missing(&directory, error))?;
     let mut trees = Vec::new();
     for entry in entries {
         let entry = entry?;
@@ -110,6 +112,7 @@ fn read_list(tree: &Path, tables: &mut Vec<TableFile>) -> Result<(), CheckError>
     Ok(())
 }
 
+/// Parses the section "tables" into ids and checksums. The loops run over levels, runs and tables.
 fn entries(bytes: &[u8]) -> Option<Vec<(u64, u128)>> {
     let mut cursor = Cursor(bytes);
     let mut entries = Vec::new();

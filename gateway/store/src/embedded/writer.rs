@@ -1,4 +1,4 @@
-//! The writer thread, with group commit.
+//! The embedded store's writer thread, which makes all changes and commits them in groups.
 //!
 //! It takes the queued calls as one batch, applies them in order, writes the changes with one sync,
 //! and then replies. Each event sees the changes of earlier ones. The next batch collects during
@@ -37,7 +37,7 @@ const METADATA_SWEEP_EVERY: Duration = Duration::from_secs(10 * 60);
 
 pub(super) type Reply<T> = oneshot::Sender<Result<T, Error>>;
 
-/// One call.
+/// A call that applies one event of the protocol, such as a reservation, to a record.
 pub(super) struct Job {
     pub(super) id: Identity,
     pub(super) event: Event,
@@ -50,6 +50,7 @@ pub(super) struct Job {
 pub(super) enum Message {
     Job(Job),
     Edit(Edit, Reply<bool>),
+    /// Writes raw bytes in place of a record, for tests.
     Plant {
         id: Identity,
         bytes: Vec<u8>,
@@ -79,6 +80,7 @@ pub(super) enum Message {
         ttl: Duration,
         reply: Reply<Option<Vec<u8>>>,
     },
+    /// Sweeps everything that is due and counts the remaining records, for tests.
     Sweep {
         reply: Reply<usize>,
     },
@@ -149,12 +151,14 @@ impl Writer {
             return Some(sweep_at);
         }
         self.busy.begin();
-        let again = self.sweep_and_report();
+        let may_have_more = self.sweep_and_report();
         self.maintain();
         self.busy.end();
-        Some(Instant::now() + if again { Duration::ZERO } else { self.sweep_every })
+        Some(Instant::now() + if may_have_more { Duration::ZERO } else { self.sweep_every })
     }
 
+    /// Serves `first` and the messages that are queued behind it, up to the limits of one batch. Jobs and edits are
+    /// collected. Any other message is served at once, after the jobs before it.
     fn work(&mut self, first: Message) {
         let mut jobs = Vec::new();
         let mut edits = Vec::new();
@@ -230,7 +234,7 @@ impl Writer {
         let mut waiting = Vec::new();
         for (edit, reply) in edits {
             match batch.edit(edit) {
-                // With nothing to sync, the refusal depends only on what is on disk.
+                // The batch has changed nothing yet, so this result depends only on synced data and need not wait.
                 Ok(false) if waiting.is_empty() => send_reply(reply, Ok(false)),
                 Ok(is_made) => waiting.push((reply, is_made)),
                 Err(error) => send_reply(reply, Err(error)),
@@ -371,6 +375,7 @@ impl Writer {
         self.disk.count()
     }
 
+    /// Runs one slice of the sweep, and reports its errors. Returns whether there may be more to sweep.
     fn sweep_and_report(&mut self) -> bool {
         if self.status_tx.broken().is_some() {
             return false;
@@ -406,7 +411,8 @@ impl Writer {
     }
 }
 
-/// Handles one index entry that is due.
+/// Handles the index entry of `id` that was due at `at`. If the record or its marker is still needed, it is indexed
+/// again under its expiry. Otherwise it is removed.
 fn sweep_one(
     disk: &Disk,
     changes: &mut WriteBatch<'_>,
@@ -421,12 +427,12 @@ fn sweep_one(
         }
         // This may be a leftover index entry of an unreadable record. That only costs one read.
         Some(Entry { stored: StoredRecord::Readable(record), due, .. }) => {
-            if let Some(left) = record.as_of(now) {
-                // Keep the record, or its marker, which has no answer.
-                let label = label::kept(&disk.label(due, id)?, &left);
-                changes.put(id, left.expires_at, &left);
-                changes.index_labelled(left.expires_at, id, &label);
-                if due != at && due != left.expires_at {
+            if let Some(remaining) = record.as_of(now) {
+                // Keep the record, or its marker: the remainder without a response that refuses an expired key.
+                let label = label::kept(&disk.label(due, id)?, &remaining);
+                changes.put(id, remaining.expires_at, &remaining);
+                changes.index_labelled(remaining.expires_at, id, &label);
+                if due != at && due != remaining.expires_at {
                     changes.unindex(due, id);
                 }
             } else {

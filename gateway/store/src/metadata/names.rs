@@ -1,34 +1,38 @@
-//! The name of every metadata value. Other releases read and write them, so no text here ever changes.
+//! The names of all metadata values, which gateways store beside the records.
+//!
+//! Other releases read and write the same values, so these strings must never change. A constant that ends in
+//! `_PREFIX` is only the beginning of a name, and its comment says what follows it.
 
-/// When which policies have used the store.
+/// Which policies have used the store, and when.
 pub const POLICY_HISTORY: &str = "register";
-/// With a digest: the key rules of one set of policies.
+/// Followed by a digest. The key settings of the routes in one set of policies.
 pub const RULES_PREFIX: &str = "rules-";
 /// The gateways that use the store.
 pub const MEMBER_LIST: &str = "fleet";
-/// With a digest: the settings of a policy, as gateways compare them.
+/// Followed by a digest. The effective settings of a policy, which gateways compare with each other.
 pub const PROFILE_PREFIX: &str = "profile-";
-/// Which operations have confirmed their receipts, or failed to.
+/// For which operations the upstream has confirmed that it writes receipts, or has failed to.
 pub const RECEIPTS: &str = "receipts";
 /// Which endpoints have had protected writes. Only warnings depend on it.
 pub const PROTECTED_ENDPOINTS: &str = "protected-endpoints";
-/// With 32 hexadecimal digits: what one caller has been told.
+/// Followed by 32 hexadecimal digits. Which responses one caller has received, to tell a deliberate repeat from a
+/// duplicate.
 pub const DELIVERIES_PREFIX: &str = "deliveries-";
 /// The head of the index of unknown outcomes.
 pub const UNKNOWN_HEAD: &str = "unknown-head";
-/// With two hexadecimal digits: one bucket of that index.
+/// Followed by two hexadecimal digits. One bucket of the index of unknown outcomes.
 pub const UNKNOWN_BUCKET_PREFIX: &str = "unknown-";
 /// The lock of the gateway that scans for unknown outcomes.
 pub const SCAN_LOCK: &str = "unknown-scan";
-/// With an operation: the lock of the gateway that probes its keys.
+/// Followed by an operation. The lock of the gateway that probes this operation's keys.
 pub const PROBE_LOCK_PREFIX: &str = "unknown-probes-";
-/// With two hexadecimal digits: who has resolved which records.
+/// Followed by two hexadecimal digits. Who has resolved which records.
 pub const RESOLVERS_PREFIX: &str = "resolvers-";
-/// With an identity and a fence: tells a late owner that its record was removed.
+/// Followed by an identity and a fence. Tells a gateway that finishes the request late that its record was removed.
 pub const REMOVED_PREFIX: &str = "removed-";
-/// With an identity and a fence: tells a late owner that its answer was erased.
+/// Followed by an identity and a fence. Tells a gateway that finishes the request late that its response was erased.
 pub const ERASED_PREFIX: &str = "erased-";
-/// With one digit: a copy of the mark that closes the store for executions.
+/// Followed by one digit. One copy of the mark that stops executions because the store is being copied or has moved.
 pub const MOVE_MARK_PREFIX: &str = "move-";
 /// The lock of the command that copies or moves the store.
 pub const MOVE_LOCK: &str = "move-lock";

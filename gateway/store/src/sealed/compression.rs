@@ -1,6 +1,8 @@
-//! Compressed answers. Sealed ones are compressed inside their [envelope](super::envelope). Others are
-//! stored like an envelope with another first byte, so a release without this format treats them as
-//! unreadable:
+//! Compresses stored responses with LZ4.
+//!
+//! An encrypted (*sealed*) response is compressed inside its [envelope](super::envelope). Any other is stored like an
+//! envelope, as the body of an `Answer` with status 0, but with another first byte. So a release without this format
+//! treats it as unreadable. By byte offset:
 //!
 //! ```text
 //! 0  2, the format
@@ -17,7 +19,7 @@ const FORMAT: u8 = 2;
 pub(super) const COMPRESS_ABOVE: usize = 1 << 10;
 /// A larger uncompressed length is corruption. It is far above what any policy allows.
 const PLAIN_BYTES_MAX: usize = 1 << 30;
-/// One byte of an LZ4 block stands for at most this many.
+/// One byte of an LZ4 block expands to at most this many bytes.
 const RATIO_MAX: usize = 255;
 
 /// The compressed form of an answer. `None` if the answer is small, or would not get smaller.
@@ -42,7 +44,7 @@ pub(super) fn decompress(answer: &Answer) -> Option<Answer> {
     decode_answer(&plain).filter(|answer| answer.status != 0)
 }
 
-/// The length and the block. `None` where they would not be smaller.
+/// The length of `plain` in 4 bytes, followed by its LZ4 block. `None` if that is not smaller than `plain`.
 pub(super) fn compressed(plain: &[u8]) -> Option<Vec<u8>> {
     compressed_after(&[], plain)
 }

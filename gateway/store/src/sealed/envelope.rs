@@ -1,4 +1,4 @@
-//! The envelope of a sealed answer.
+//! Encrypts (*seals*) and decrypts (*opens*) a stored response. The encrypted form is called an *envelope*.
 //!
 //! In memory it is an [`Answer`] with status 0, which no upstream can send, no headers, and the
 //! envelope as its body. Stores give it its own encoding (see [`crate::record`]), so a release
@@ -56,7 +56,7 @@ pub(super) fn is_sealed(answer: &Answer) -> bool {
     answer.status == 0
 }
 
-/// What an answer is bound to.
+/// The associated data that ties a response to its kind and its record. It cannot be opened with other values.
 fn binding(kind: AnswerKind, id: &Identity) -> Vec<u8> {
     [&[kind.code()][..], &id.0].concat()
 }

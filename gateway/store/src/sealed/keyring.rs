@@ -1,4 +1,4 @@
-//! Sealing keys, and the keyed tags that replace fingerprints.
+//! The keys that encrypt (*seal*) records, and the keyed *tags* that are stored in place of request fingerprints.
 //!
 //! HKDF-SHA-256 (RFC 5869) derives three values from each key of 32 bytes: a hint, a key for
 //! answers, and a key for fingerprints. A tag has this format:
@@ -43,9 +43,9 @@ impl SealingKey {
             return Err(KeyringError::Name);
         }
         let kdf = Hkdf::<Sha256>::new(Some(b"oncegate sealing 1"), secret);
-        let derive = |use_of: &str, out: &mut [u8]| {
+        let derive = |purpose: &str, out: &mut [u8]| {
             // Cannot fail: HKDF gives up to 255 × 32 bytes.
-            kdf.expand(use_of.as_bytes(), out).map_err(|_| KeyringError::Name)
+            kdf.expand(purpose.as_bytes(), out).map_err(|_| KeyringError::Name)
         };
         let mut key = Self {
             name: name.to_owned(),
@@ -146,7 +146,7 @@ impl SealingSwitch {
 
     /// Seals with this key from now on. With `None`, or an id of another keyring, nothing is sealed.
     pub fn select(&self, id: Option<&String>) {
-        let position = self.ids.iter().position(|own| Some(own) == id);
+        let position = self.ids.iter().position(|known| Some(known) == id);
         self.current.store(position.map_or(0, |at| at + 1), Ordering::Relaxed);
     }
 

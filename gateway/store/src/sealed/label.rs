@@ -1,7 +1,10 @@
-//! Sealed labels. Each part is sealed like a [`message`], and bound to its identity and its role.
+//! Encrypts (*seals*) and decrypts (*opens*) labels, which a store keeps beside records so that operators can trace
+//! their requests.
 //!
-//! The parts are sealed separately, because a store removes the secret earlier than the digests. An
-//! empty part stays empty, so that the store knows whether there is something to remove.
+//! A label has two parts, its digests and its secret. Each is sealed like a [`message`], with the record's identity and
+//! the part's role as associated data (the *binding*). The parts are sealed separately, because a store removes the
+//! secret earlier than the digests. An empty part stays empty, so that the store knows whether there is something to
+//! remove.
 
 use oncegate_core::Identity;
 
@@ -9,7 +12,7 @@ use super::keyring::Keyring;
 use super::message;
 use crate::{Error, Label};
 
-/// The first byte of each binding. Answers and messages have others.
+/// The first byte of each part's binding. Responses and messages use other bytes, so they cannot be opened as labels.
 const DIGESTS: u8 = b'l';
 const SECRET: u8 = b's';
 

@@ -45,16 +45,16 @@ impl WriteBatch<'_> {
         self.batch.remove(&self.disk.meta, key(name));
     }
 
-    /// Removes expired values, except `but`. It reads all metadata.
+    /// Removes expired values, except the one named `except`. It reads all metadata.
     pub(in super::super) fn remove_expired_metadata(
         &mut self,
-        but: &str,
+        except: &str,
         now: Timestamp,
     ) -> Result<(), Error> {
-        let but = key(but);
+        let except = key(except);
         for item in self.disk.meta.prefix(PREFIX) {
             let (key, stored) = item.into_inner().map_err(read_error)?;
-            if live(&stored, now).is_none() && *key != *but {
+            if live(&stored, now).is_none() && *key != *except {
                 self.batch.remove(&self.disk.meta, key);
             }
         }

@@ -1,4 +1,6 @@
-//! Reads and writes records as bytes. See [`crate::RawStore`].
+//! Exports and imports the embedded store's records as bytes, for copies between stores. See [`crate::RawStore`].
+//!
+//! A record's label is the value of its entry in the expiry index, whose key begins with the time `due`.
 
 use fjall::Readable;
 use oncegate_core::{Identity, StateName, Timestamp};
@@ -28,20 +30,21 @@ impl Disk {
                 return Ok(None);
             };
             let (due, bytes) = split(&stored);
-            // A completed record has no label, which saves most lookups.
+            // Byte 1 is the state. A completed record has no label, which saves most lookups.
             let label = match bytes.get(1) == Some(&state_code(StateName::Completed)) {
                 true => None,
                 false => snapshot.get(&self.due, due_key(due, id)).map_err(read_error)?,
             };
-            let first = bytes.get(..extent.bytes_max()).unwrap_or(bytes);
-            Ok(RawRecord::new(first, bytes.len(), label.as_deref().unwrap_or_default(), now))
+            let prefix = bytes.get(..extent.bytes_max()).unwrap_or(bytes);
+            Ok(RawRecord::new(prefix, bytes.len(), label.as_deref().unwrap_or_default(), now))
         };
         ids.iter().map(export).collect()
     }
 }
 
 impl WriteBatch<'_> {
-    /// Replaces or removes a record. Its index entry is not due before `now`.
+    /// Replaces a record, or removes it if `record` is `None`. The new index entry is never due before `now`,
+    /// because the sweep does not return to times that it has passed.
     pub(in super::super) fn import(
         &mut self,
         id: &Identity,
