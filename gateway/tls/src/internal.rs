@@ -1,4 +1,4 @@
-//! Trusted roots and PEM files, which the gateway's own crates share. These names may change in any release.
+//! Reads PEM files and trusted root certificates, for the gateway's own crates. These names may change in any release.
 
 use std::fs::File;
 use std::io::Read as _;
@@ -11,7 +11,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 
-/// A file with all public CAs has about 200 kB.
+/// The size limit of a PEM file. For comparison, a file with all public CAs has about 200 kB.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// A PEM file that a setting names.
@@ -19,12 +19,12 @@ const FILE_BYTES_MAX: u64 = 16 << 20;
 pub struct PemFile<'a> {
     /// The setting, for error messages.
     pub setting: &'a str,
-    /// Its value.
+    /// The path that the setting gives.
     pub path: &'a Path,
 }
 
 impl PemFile<'_> {
-    /// The sections of one kind. A file without any is an error.
+    /// Reads all sections of type `T`, such as certificates. A file without any is an error.
     pub fn read<T: PemObject>(self) -> anyhow::Result<Vec<T>> {
         let items = T::pem_slice_iter(&self.content()?).collect::<Result<Vec<T>, _>>().ok();
         items.filter(|items| !items.is_empty()).with_context(|| {

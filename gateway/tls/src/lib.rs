@@ -14,13 +14,14 @@ use crate::internal::{given_roots, machine_roots, trusted_roots};
 /// The crypto provider: AWS-LC. It is explicit, because rustls's process-wide default depends on the
 /// features of other crates.
 pub fn provider() -> Arc<CryptoProvider> {
-    // A client sends key shares for the first two. P-384 comes last, because it is several times slower.
+    // The key exchange groups, in order of preference. A client sends key shares for the first two. P-384 comes last,
+    // because it is several times slower.
     let kx_groups = vec![X25519MLKEM768, X25519, SECP256R1, SECP384R1];
     Arc::new(CryptoProvider { kx_groups, ..aws_lc_rs::default_provider() })
 }
 
-/// A client configuration that trusts the certificates in `ca_pem`, or else the system's. The error
-/// continues a sentence that names the server.
+/// A client configuration that trusts the certificates in `ca_pem`, or else the system's. The error is the second
+/// half of a message, such as "its CA holds no certificate". The caller puts the server's name before it.
 pub fn client_config(ca_pem: Option<&[u8]>) -> Result<ClientConfig, String> {
     trusting(trusted_roots(ca_pem)?)
 }
