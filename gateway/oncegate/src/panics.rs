@@ -1,4 +1,5 @@
-//! The panic hook, which silences panics of the WebAssembly compiler, and lets no request wait for standard error.
+//! The panic hook. It hides panics of the WebAssembly compiler. It prints other panics through the log's queue, if
+//! there is one, so that no request blocks on a slow standard error.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::panic::{set_hook, take_hook};

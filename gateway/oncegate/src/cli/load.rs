@@ -14,8 +14,8 @@ use super::failure::Failure;
 /// The file that `init` writes, unless another is named.
 pub(super) const DEFAULT_FILE: &str = "oncegate.toml";
 
-/// The policy that `check`, `explain` and `overlap` read, unless another is named: that of `init`,
-/// or else that of `plugin new`.
+/// The policy that `check`, `explain` and `overlap` read by default: the file that `init` writes, or else the
+/// `policy.toml` that `plugin new` writes.
 pub(super) fn default_policy() -> &'static str {
     [DEFAULT_FILE, "policy.toml"]
         .into_iter()

@@ -1,4 +1,8 @@
-//! `oncegate openapi`, and what `check` and `init` do with `--openapi`.
+//! `oncegate openapi`: prints an OpenAPI document with the gateway's headers and error responses added to each
+//! guarded operation.
+//!
+//! The option `--openapi` of `check` and `init` also reads its document here. `compare` reports for `check` where
+//! the document and the policy disagree.
 
 mod protection;
 
@@ -124,13 +128,14 @@ pub(super) fn compare(
     let file = file.display();
     let policy = generation.policy();
     let plugins = generation.plugins();
-    // A plugin with several sources names them only in its configuration, as "NAME" or "header:NAME".
+    // Whether a plugin reads this header. The manifest may name the header. A plugin that can take the key from
+    // several places names them only in its configuration, as "NAME" or "header:NAME".
     let reads = |plugin: &str, header: &str| {
-        let promised = plugins.get(plugin).and_then(|plugin| protection::key_header(plugin));
+        let from_manifest = plugins.get(plugin).and_then(|plugin| protection::key_header(plugin));
         let config = policy.plugins.get(plugin).map_or("", |spec| spec.config_json.as_str());
         config
             .split(['"', ':'])
-            .chain(promised.as_deref())
+            .chain(from_manifest.as_deref())
             .any(|name| name.eq_ignore_ascii_case(header))
     };
     for warning in &document.warnings {
@@ -139,9 +144,9 @@ pub(super) fn compare(
     for operation in document.operations.iter().filter(|operation| operation.is_write()) {
         let why = match route_of(policy, operation) {
             Some(route) if route.guard.is_some() => {
-                let own = || route.guard.iter().flat_map(|guard| &guard.plugins);
+                let route_plugins = || route.guard.iter().flat_map(|guard| &guard.plugins);
                 for header in key_headers(document, operation) {
-                    if !own().any(|plugin| reads(plugin, &header)) {
+                    if !route_plugins().any(|plugin| reads(plugin, &header)) {
                         writeln!(
                             out,
                             "warning: {file}: {operation} declares the key header {header}, which the route `{}` does not read. \

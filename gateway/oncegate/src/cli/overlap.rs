@@ -1,4 +1,8 @@
-//! `oncegate overlap`: writes the overlaps with which a changed policy finds earlier records.
+//! `oncegate overlap`: edits a changed policy so that retries still find the records of the earlier policy.
+//!
+//! If a route's key settings change, a retry no longer matches its stored record, and could run again. An *overlap*
+//! prevents that: it lists the old settings in the route, with the time until which they still apply. `carry_over`
+//! works the overlaps out. This file fetches the earlier policy, saves the edits, and reports them.
 
 mod save;
 
@@ -50,7 +54,7 @@ pub(super) async fn run(Overlap { config, against }: Overlap) -> Result<(), Fail
     let loaded = draft.without_overlaps().load(&Environment::of_process())?;
     let digests = Digests::with_downloads(&loaded).await?;
     let LoadedConfig { settings, policy } = loaded;
-    let pins = outdated_pins(&policy);
+    let pin_warnings = outdated_pins(&policy);
     let (source, earlier) = earlier_policies(against.as_deref(), &config, &settings).await?;
     let carried =
         carry_over(&mut draft, (policy, digests), &settings.secrets, earlier, SystemTime::now());
@@ -72,10 +76,10 @@ pub(super) async fn run(Overlap { config, against }: Overlap) -> Result<(), Fail
             .with_context(|| format!("{} cannot be written", file.display()))?;
         writeln!(out, "Wrote {}.", file.display())?;
     }
-    if draft.edited().next().is_none() && pins.is_empty() {
+    if draft.edited().next().is_none() && pin_warnings.is_empty() {
         writeln!(out, "The policy has the overlaps that it needs, and is unchanged.")?;
     }
-    for note in carried.left_out.iter().chain(&carried.unguarded).chain(&pins) {
+    for note in carried.left_out.iter().chain(&carried.unguarded).chain(&pin_warnings) {
         writeln!(out, "warning: {note}")?;
     }
     Ok(())

@@ -1,4 +1,5 @@
-//! A current problem as one line, for `status` and `keys unknown`.
+//! Prints a problem that a running gateway reports, with its advice, as one line. `oncegate status` and
+//! `oncegate keys unknown` use it.
 
 use std::io::{self, Write};
 

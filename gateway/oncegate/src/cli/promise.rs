@@ -1,4 +1,8 @@
-//! The two levels of the promise, as `check` and `explain` print them.
+//! Describes what the gateway guarantees for each route, for the output of `check` and `explain`.
+//!
+//! This *promise* has two levels. A guarded route runs each key *at most once*. It runs each key *exactly once* if
+//! it also has *receipts*: the upstream stores a row for each request in the same transaction as its effect, so the
+//! gateway can safely send a request again.
 
 use oncegate_policy::definitions::KeyKind;
 use oncegate_policy::matching::Segment;
@@ -7,7 +11,7 @@ use oncegate_policy::routes::{Exception, Mode, PolicySet, Route, exceptions_of};
 const AT_MOST_ONCE: &str = "at most once";
 const EXACTLY_ONCE: &str = "exactly once";
 
-/// The level of a route. One that is unguarded, or only watches, has none.
+/// The level of a route. `None` if the route is unguarded or in shadow mode.
 pub(super) fn level(route: &Route) -> Option<&'static str> {
     route.guard.as_ref().filter(|guard| guard.mode != Mode::Shadow)?;
     Some(if route.has_receipts() { EXACTLY_ONCE } else { AT_MOST_ONCE })
@@ -16,18 +20,19 @@ pub(super) fn level(route: &Route) -> Option<&'static str> {
 /// One line for each level that a route has. Routes without receipts are counted and not named,
 /// because scripts search the output of `check` for an operation to find its row.
 pub(super) fn summary(policy: &PolicySet) -> Vec<String> {
-    let with = |wanted| policy.routes.iter().filter(move |route| level(route) == Some(wanted));
+    let routes_with =
+        |wanted| policy.routes.iter().filter(move |route| level(route) == Some(wanted));
     let named: Vec<String> =
-        with(EXACTLY_ONCE).map(|route| format!("`{}`", route.operation)).collect();
+        routes_with(EXACTLY_ONCE).map(|route| format!("`{}`", route.operation)).collect();
     let mut lines = Vec::new();
     if !named.is_empty() {
         lines.push(format!("{EXACTLY_ONCE}, with receipts: {}", named.join(", ")));
     }
-    for route in with(EXACTLY_ONCE) {
+    for route in routes_with(EXACTLY_ONCE) {
         let line = |condition| format!("for `{}`, that holds only if {condition}", route.operation);
         lines.extend(conditions(policy, route).into_iter().map(line));
     }
-    let others = with(AT_MOST_ONCE).count();
+    let others = routes_with(AT_MOST_ONCE).count();
     let which = if named.is_empty() { "every" } else { "every other" };
     if others > 0 {
         lines.push(format!("{AT_MOST_ONCE}: {which} route that enforces keys ({others})"));
@@ -35,7 +40,8 @@ pub(super) fn summary(policy: &PolicySet) -> Vec<String> {
     lines
 }
 
-/// The kind of key of each plugin of each route with receipts. On other routes, every key ends with its record.
+/// One line for each plugin of each route with receipts, which says whether its keys stay used after the retention.
+/// Other routes need no such line: there, every key is free again when its record expires.
 pub(super) fn key_kinds(policy: &PolicySet) -> Vec<String> {
     let mut lines = Vec::new();
     for route in policy.routes.iter().filter(|route| level(route) == Some(EXACTLY_ONCE)) {
@@ -54,12 +60,12 @@ pub(super) fn key_kinds(policy: &PolicySet) -> Vec<String> {
     lines
 }
 
-/// What exactly once depends on, beside the route's handlers.
+/// The conditions under which "exactly once" holds for this route, besides that its handlers keep receipts.
 pub(super) fn conditions(policy: &PolicySet, route: &Route) -> Vec<&'static str> {
     let Some(guard) = route.guard.as_ref().filter(|guard| guard.receipts) else {
         return Vec::new();
     };
-    let all = [
+    let candidates = [
         (
             guard.scope.is_credential(),
             "a retry has the same credential: with a refreshed token or cookie it runs again, unless the route has `scope.auth`",
@@ -69,14 +75,16 @@ pub(super) fn conditions(policy: &PolicySet, route: &Route) -> Vec<&'static str>
             "a retry whose key is made from its content comes while the store has its record: later it is a new request",
         ),
     ];
-    all.into_iter().filter(|(applies, _)| *applies).map(|(_, condition)| condition).collect()
+    candidates.into_iter().filter(|(applies, _)| *applies).map(|(_, condition)| condition).collect()
 }
 
-/// One for each route with receipts that takes the paths of any number of handlers.
+/// One warning for each route with receipts whose path ends in a wildcard, because it may reach handlers that
+/// keep no receipts.
 pub(super) fn warnings(policy: &PolicySet) -> Vec<String> {
-    let is_open =
+    let ends_in_wildcard =
         |route: &Route| matches!(route.matcher.path.segments().last(), Some(Segment::Rest(_)));
-    let routes = policy.routes.iter().filter(|route| route.has_receipts() && is_open(route));
+    let routes =
+        policy.routes.iter().filter(|route| route.has_receipts() && ends_in_wildcard(route));
     let warning = |route: &Route| {
         format!(
             "`{}` has `receipts` for every handler of {}. One that keeps no receipts, writes and then fails \
@@ -88,13 +96,14 @@ pub(super) fn warnings(policy: &PolicySet) -> Vec<String> {
     routes.map(|route| warning(route)).collect()
 }
 
-/// The settings that let a request of this route run twice. A receipt also protects while the store is away.
+/// The settings that let a request of this route run twice. With receipts, `on_store_error` is not one of them: the
+/// receipt also protects while the store is down, unless keys are made from the request's content.
 pub(super) fn exceptions(policy: &PolicySet, route: &Route) -> Vec<Exception> {
-    let mut all = exceptions_of(policy, route);
+    let mut unsafe_settings = exceptions_of(policy, route);
     if route.has_receipts() && !has_content_keys(policy, route) {
-        all.retain(|exception| !exception.setting.starts_with("on_store_error"));
+        unsafe_settings.retain(|exception| !exception.setting.starts_with("on_store_error"));
     }
-    all
+    unsafe_settings
 }
 
 pub(super) fn has_content_keys(policy: &PolicySet, route: &Route) -> bool {

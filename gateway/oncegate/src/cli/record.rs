@@ -1,5 +1,5 @@
-//! `oncegate record`: writes requests of a running gateway to a file, as input for
-//! `oncegate plugin`.
+//! `oncegate record`: saves the requests that a running gateway receives to a file, one on each line. The
+//! `oncegate plugin` commands can then test a plugin with them.
 
 use std::fs::{File, OpenOptions};
 use std::io::Write;
@@ -85,17 +85,17 @@ fn create_private(path: &Path) -> Result<File, Failure> {
 
 /// Writes whole lines only, and counts them.
 async fn write(mut lines: Incoming, out: &mut File, count: &mut usize) -> anyhow::Result<()> {
-    let mut rest = Vec::new();
+    let mut pending = Vec::new();
     while let Some(frame) = lines.frame().await {
         let data: Bytes = frame
             .context("the gateway ended the recording unexpectedly")?
             .into_data()
             .unwrap_or_default();
-        rest.extend_from_slice(&data);
-        if let Some(end) = rest.iter().rposition(|byte| *byte == b'\n') {
-            let whole: Vec<u8> = rest.drain(..=end).collect();
-            out.write_all(&whole)?;
-            *count += whole.iter().filter(|byte| **byte == b'\n').count();
+        pending.extend_from_slice(&data);
+        if let Some(end) = pending.iter().rposition(|byte| *byte == b'\n') {
+            let whole_lines: Vec<u8> = pending.drain(..=end).collect();
+            out.write_all(&whole_lines)?;
+            *count += whole_lines.iter().filter(|byte| **byte == b'\n').count();
         }
     }
     Ok(())

@@ -110,7 +110,7 @@ pub(super) async fn run(serve: Serve) -> Result<(), Failure> {
         }
         started => started?,
     };
-    // So that the warnings of the startup come before the line that scripts wait for.
+    // Flush first, so that startup warnings appear before the line of `announce`, for which scripts wait.
     process_log::flush().await;
     announce(&app)?;
     if let Some(process) = serve.replace {
@@ -120,7 +120,8 @@ pub(super) async fn run(serve: Serve) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Names the options in place of the fields of the generated policy.
+/// With `--upstream`, the policy is generated from the options. This makes its errors name the option that the
+/// user gave, instead of a field of that policy.
 fn name_options(problems: Problems) -> Problems {
     let renamed = problems.iter().map(|problem| {
         let field = match problem.field.as_str() {

@@ -1,4 +1,7 @@
 //! `oncegate shadow report`: tells whether the routes in shadow mode are safe to enforce.
+//!
+//! In *shadow mode*, the gateway forwards every request and only counts what it would have done. The gateway
+//! computes the verdicts. This command prints them and sets the exit code.
 
 use std::io::Write;
 
@@ -54,12 +57,12 @@ pub(super) async fn run(shadow: Shadow) -> Result<(), Failure> {
 }
 
 fn print(out: &mut dyn Write, route: &ShadowRoute) -> std::io::Result<()> {
-    let answer = match route.enforce {
+    let verdict = match route.enforce {
         ShadowVerdict::Yes => "yes, this policy may be enforced",
         ShadowVerdict::Wait => "wait, too little was seen",
         ShadowVerdict::No => "no, look at these first",
     };
-    writeln!(out, "\n{}: {answer}", route.operation)?;
+    writeln!(out, "\n{}: {verdict}", route.operation)?;
     for why in &route.because {
         writeln!(out, "  - {why}")?;
     }

@@ -1,5 +1,7 @@
-//! `oncegate status`, `reload` and `drain`: show a running gateway and its fleet, reload its policies, and
-//! stop it as SIGTERM does, where no signal can be sent.
+//! Three commands that call the admin API of a running gateway:
+//! - `oncegate status` shows its state, and its *fleet*: the gateways that use the same store;
+//! - `oncegate reload` makes it load its policies again;
+//! - `oncegate drain` stops it as SIGTERM does, for places where no signal can be sent.
 
 use std::collections::HashSet;
 use std::io::Write;
@@ -53,7 +55,7 @@ pub(super) async fn show(admin: AdminClient) -> Result<(), Failure> {
         Err(Failure::UnexpectedState(_)) => None,
         Err(failure) => return Err(failure),
     };
-    // The rest of the status matters most when the store fails. Version 0.2.0 has no totals.
+    // The totals are optional. The rest of the status matters most when the store fails, and 0.2.0 has no totals.
     let unknown: Option<Received<UnknownTotals>> = match status.body.store.ready {
         true => admin.get("/unknown").await.ok(),
         false => None,
@@ -107,7 +109,8 @@ fn print(
     if let Some(found) = &store.at_start {
         writeln!(out, "             at this gateway's startup it was {found}")?;
     }
-    // A gateway before 0.6.0 has no `problems`. And a new store is a problem only at first.
+    // Print the store's warnings unless `problems` repeats them. A gateway before 0.6.0 sends no `problems`, and
+    // later ones list a new store as a problem only for a while.
     let is_unlisted =
         |text: &&String| !status.problems.iter().any(|problem| problem.evidence == **text);
     for warning in store.warnings.iter().filter(is_unlisted) {
@@ -191,9 +194,10 @@ fn print_certificates(out: &mut dyn Write, certificates: &[Certificate]) -> std:
 }
 
 fn print_fleet(out: &mut dyn Write, fleet: &Fleet) -> std::io::Result<()> {
-    // These texts come from other machines.
+    // These texts come from other machines, so their control characters must not reach the terminal.
     let printable = |text: &String| text.replace(char::is_control, "\u{fffd}");
-    let width = fleet.gateways.iter().map(|one| one.name.chars().count()).max().unwrap_or_default();
+    let width =
+        fleet.gateways.iter().map(|member| member.name.chars().count()).max().unwrap_or_default();
     for gateway in &fleet.gateways {
         let FleetMember { state, name, version, policy_digest, since, last_seen, .. } = gateway;
         let [state, name, version, policy, since, seen] =

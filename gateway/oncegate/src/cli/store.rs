@@ -1,4 +1,8 @@
-//! `oncegate store`: copies or moves records between stores, and removes the mark of a move.
+//! `oncegate store copy` copies or moves records between two stores. `oncegate store unmark` reopens a store.
+//!
+//! A copy or a move leaves a *mark* in the store that must not be used, so that gateways never execute requests on
+//! both stores. Such a store is *closed*. The work is done in `oncegate_server::moving`. This file has the
+//! arguments and the output.
 
 mod progress;
 mod sides;

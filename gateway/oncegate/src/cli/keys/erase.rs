@@ -1,4 +1,9 @@
-//! `oncegate keys erase`: erases stored answers and kept keys. Their operations stay done.
+//! `oncegate keys erase`: removes a caller's data from the store, for example after a request for erasure.
+//!
+//! It erases stored responses, and the keys that routes with `keep_key` store in plain text. The records
+//! themselves remain, so a retry still does not run again. The gateway finds a caller's records by their
+//! *label*, a part of each record that has a digest of its caller. That search can miss records, so much of this
+//! file tells the operator where data may remain.
 
 use std::io::Write;
 
@@ -11,7 +16,7 @@ use super::progress::scan;
 use crate::cli::admin_client::AdminClient;
 use crate::cli::failure::Failure;
 
-/// Stands for the operations that no guarded route has.
+/// The name under which the gateway reports records whose operation has no guarded route in the policy.
 const NO_ROUTE: &str = "-";
 
 pub(super) const EXAMPLES: &str = "\
@@ -92,8 +97,9 @@ impl Erase {
         }
     }
 
-    /// Why something that was to be erased may still be replayed.
+    /// The reasons why a response of this caller may remain in the store. Empty if the erasure is complete.
     fn gaps(&self, total: &EraseCounts) -> Vec<&'static str> {
+        // `--record` names its record directly, so records that a search cannot match do not matter.
         let is_search = self.record.is_none();
         let gaps = [
             (self.found_nobody(total), "no record has this scope"),
@@ -106,7 +112,8 @@ impl Erase {
         gaps.into_iter().filter_map(|(applies, gap)| applies.then_some(gap)).collect()
     }
 
-    /// A misspelled scope looks like this. An erased record still names its caller.
+    /// Whether `--scope` matched no record at all, as happens if it is misspelled. A second run with the right
+    /// scope does not look like this, because an erased record still identifies its caller.
     fn found_nobody(&self, total: &EraseCounts) -> bool {
         self.scope.is_some() && !total.found && total.operations.is_empty() && total.running == 0
     }
@@ -202,12 +209,14 @@ impl Erase {
     }
 }
 
-/// A gateway of 0.3.0 does not count the records that are not covered.
+/// Whether records remain in operations where the search may miss the caller. A gateway of 0.3.0 lists such
+/// operations but does not count their records (`None`), so they are assumed to have some.
 fn has_uncovered(total: &EraseCounts) -> bool {
     !total.not_covered.is_empty() && total.not_covered_records != Some(0)
 }
 
-/// The scope of a signed-in user is only the user, whatever else the request has.
+/// Whether the search may have missed requests that had a second credential, such as a cookie beside the header.
+/// That cannot happen for a signed-in user, whose scope does not depend on the request's other credentials.
 fn misses_combinations(total: &EraseCounts) -> bool {
     !total.several_credentials.is_empty() && !total.is_user
 }

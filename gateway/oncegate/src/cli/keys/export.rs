@@ -1,8 +1,11 @@
-//! Reads a file of keys as people export it: one key a line, a table, or JSON.
+//! Reads an *export* for `oncegate keys reconcile`: a file with the idempotency keys that the upstream has
+//! executed. It may have one key on each line, a table, or JSON.
 //!
-//! The file is streamed, and only the keys that the caller looks for are remembered. A key that is
-//! missed could be freed and run twice. So whatever may hide a key is reported as unreadable, a key is
-//! tried in each spelling that an upstream may have given it, and a row that matches none is unexplained.
+//! The file is streamed, and only the keys that the caller looks for are remembered. If an executed key were
+//! missed, it could be freed and run twice. So the reader is cautious:
+//! - a row that may hide a key is reported as *unreadable*;
+//! - each value is tried in every spelling that an upstream may have given to a key;
+//! - a row that matches none of the gateway's records is reported as *unexplained*.
 
 mod columns;
 mod fragments;
@@ -30,7 +33,7 @@ pub(super) struct ExportFile<'a> {
 }
 
 impl<'a> ExportFile<'a> {
-    /// The error is the rule that the file breaks.
+    /// The error is a message to print after the file's name, such as "is empty".
     pub(super) fn open(input: impl Read + 'a) -> Result<Self, String> {
         Text::open(input).map(|text| Self { text })
     }
@@ -41,8 +44,8 @@ impl<'a> ExportFile<'a> {
         self
     }
 
-    /// Reads the keys in `column`, which is a title or a number. Without one it finds the column.
-    /// It keeps the first `rows_kept` rows that `lookup` does not explain.
+    /// Reads the keys in `column`, which is a title or a number. With `None`, the column is detected.
+    /// The first `rows_kept` unexplained rows are kept, so that the caller can show them.
     pub(super) fn read(
         self,
         column: Option<&str>,

@@ -37,7 +37,7 @@ impl Get {
             }
             (None, key) => {
                 let [scope, key] = arguments_or_stdin([self.scope.as_deref(), key.as_deref()])?;
-                // The parser of the arguments demands both.
+                // Without an identity, clap requires both `--operation` and `--key`, so the default is never used.
                 let (operation, key) = self.operation.clone().zip(key).unwrap_or_default();
                 let request = FindRequest { operation, scope, key };
                 self.admin.post::<FoundRecord<_>>("/keys/find", &request).await?.record
@@ -90,9 +90,9 @@ fn print_record(out: &mut dyn Write, record: &Record) -> std::io::Result<()> {
         None => {}
     }
     if let Some(Some(Resolved { outcome, by, at, fence, .. })) = &record.resolved {
-        let which = if *fence == record.fence { "" } else { "an earlier attempt, " };
-        writeln!(out, "resolved     {which}as {outcome} by {by}, at {}", or_dash(at))?;
+        let attempt = if *fence == record.fence { "" } else { "an earlier attempt, " };
+        writeln!(out, "resolved     {attempt}as {outcome} by {by}, at {}", or_dash(at))?;
     }
-    let can = if record.resolvable { "yes" } else { "no" };
-    writeln!(out, "resolvable   {can}")
+    let resolvable = if record.resolvable { "yes" } else { "no" };
+    writeln!(out, "resolvable   {resolvable}")
 }

@@ -1,4 +1,7 @@
-//! `oncegate keys list`: lists records. Unknown outcomes come in order, and can be filtered.
+//! `oncegate keys list`: fetches records from a gateway's admin API, page by page, and prints them.
+//!
+//! Only unknown outcomes can be sorted and filtered, because the store keeps an index of them. Records in other
+//! states come from a scan of the store.
 
 use std::io::{BufWriter, Write};
 use std::time::SystemTime;
@@ -59,12 +62,12 @@ pub(super) struct List {
 
 /// All pages as one.
 struct Listing {
-    /// The last page, with the records of all.
+    /// The records of all pages, with the other fields of the last page.
     list: RecordList,
     json: ListingJson,
 }
 
-/// The same as the gateway has sent it, for `--json`.
+/// The listing as raw JSON, so that `--json` prints all fields that the gateway has sent.
 #[derive(Serialize, Deserialize)]
 struct ListingJson {
     keys: Vec<Value>,
@@ -124,11 +127,12 @@ impl List {
         }
         let order = if self.order.is_some() { "" } else { "&order=oldest" };
         let found = self.pages(state, &format!("{filters}{order}")).await;
+        // An old gateway refuses the parameter `order`.
         let is_too_old =
             matches!(&found, Err(Failure::Invalid(rule)) if rule.contains("order: is not known"));
         let is_incomplete = found.as_ref().is_ok_and(|found| found.list.complete == Some(false));
         match filters.is_empty() {
-            // A scan has no order, but misses nothing.
+            // Without `order`, the gateway scans the store. The result is unsorted, but misses nothing.
             true if is_too_old || is_incomplete => self.pages(state, "").await,
             false if is_too_old => Err(too_old()),
             true | false => found,
@@ -193,7 +197,7 @@ impl<'a> RecordLine<'a> {
         }
     }
 
-    /// A kept request and a kept key come last, as JSON strings.
+    /// The request and the key, which only some records have, come last, as JSON strings.
     pub(super) fn print(&self, out: &mut dyn Write) -> std::io::Result<()> {
         write!(
             out,

@@ -1,4 +1,7 @@
-//! Resolves many records, each with the fence that the operator saw.
+//! Resolves many unknown outcomes at once, for `keys resolve -` and `keys reconcile`.
+//!
+//! Each record is sent with the fence (the number of its reservation) that the operator saw. If a retry has
+//! reserved the key since then, the fence differs, and the gateway leaves that record alone.
 
 use std::collections::HashSet;
 use std::io::{BufRead, Read as _};
@@ -124,7 +127,7 @@ pub(super) async fn resolve_listed(
 /// Reads the lines of `keys list`. Empty lines and the line with the count are skipped.
 fn read_list(mut input: impl BufRead) -> Result<Vec<SeenRecord>, String> {
     let mut records = Vec::new();
-    let mut known = HashSet::new();
+    let mut seen_identities = HashSet::new();
     for number in 1..=LINES_MAX {
         let invalid = |rule: &str| format!("standard input, line {number}: {rule}");
         let mut line = String::new();
@@ -135,6 +138,7 @@ fn read_list(mut input: impl BufRead) -> Result<Vec<SeenRecord>, String> {
             Err(error) => return Err(invalid(&error.to_string())),
         }
         let words: Vec<&str> = line.trim_start_matches('\u{feff}').split_whitespace().collect();
+        // The last line of `keys list`, such as `3 unknown`. An identity may have only decimal digits too.
         let is_count = matches!(words[..], [count, state, ..]
             if check_identity(count).is_err() && count.parse::<u64>().is_ok() && state.trim_end_matches(',') == "unknown");
         if words.is_empty() || is_count {
@@ -142,7 +146,7 @@ fn read_list(mut input: impl BufRead) -> Result<Vec<SeenRecord>, String> {
         }
         let rule = "must be a line of `oncegate keys list`, or IDENTITY fence NUMBER";
         let record = parse_line(&words).ok_or_else(|| invalid(rule))?;
-        if known.insert(record.identity.clone()) {
+        if seen_identities.insert(record.identity.clone()) {
             records.push(record);
         }
     }

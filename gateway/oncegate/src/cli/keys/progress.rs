@@ -1,4 +1,5 @@
-//! Admin calls that take many requests: their progress line, and gateways that are too old for them.
+//! Helpers for the `keys` commands that make many requests to the admin API: a progress line, a scan of the store
+//! page by page, and the error for a gateway that is too old for these calls.
 
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use oncegate_admin_api::internal::{ErasePage, EraseRequest, LabelsPage, LabelsRequest};
@@ -15,8 +16,8 @@ pub(super) fn counter(activity: &'static str) -> ProgressBar {
     bar.with_message(activity).with_finish(ProgressFinish::AndClear)
 }
 
-/// The failure of a call that gateways of 0.2.0 do not have. They answer 404 or 405, without a problem
-/// document.
+/// Replaces `failure` with `too_old` if the gateway lacks the endpoint. Gateways of 0.2.0 then respond with 404
+/// or 405 and no problem document, which only the end of the error's text shows.
 pub(super) fn or_too_old(failure: Failure) -> Failure {
     let is_missing = |text: &str| text.ends_with("(404).") || text.ends_with("(405).");
     let is_too_old = matches!(&failure, Failure::UnexpectedState(text) if is_missing(text))

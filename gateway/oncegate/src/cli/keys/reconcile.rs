@@ -1,4 +1,8 @@
-//! `oncegate keys reconcile`: settles unknown outcomes with the keys that the upstream has executed.
+//! `oncegate keys reconcile`: resolves unknown outcomes from an *export*, a file of the keys that the upstream has
+//! executed.
+//!
+//! A record whose key is in the file becomes completed. With `--others-never-happened`, a key that is not in the
+//! file is *freed*, so that its retry runs. A mistake there runs a request twice, so freeing has many checks.
 //!
 //! The gateway lists its records with digests of their keys ([`records`]), and this process matches them
 //! with the file. [`plan`] decides about each record, and [`check`] whether the file may free any.
@@ -144,7 +148,7 @@ impl Reconcile {
         if self.since.zip(self.until).is_some_and(|(since, until)| since >= until) {
             return Err(Failure::Invalid("--since: must be before --until".to_owned()));
         }
-        let (input, written) = self.open().map_err(|error| invalid(error.to_string()))?;
+        let (input, file_written_at) = self.open().map_err(|error| invalid(error.to_string()))?;
         let file = ExportFile::open(input).map_err(invalid)?;
         let operation = self.operation.as_deref();
         let mut unknowns = Unknowns::read(&self.admin, operation).await?;
@@ -154,9 +158,10 @@ impl Reconcile {
                 format_time(unknowns.read_at)
             )));
         }
-        let range = self.range(&unknowns, written);
+        let range = self.range(&unknowns, file_written_at);
 
-        // To free keys, each row of the file is compared with all records, so these come first.
+        // To free keys, each row of the file must be compared with all records, so those are read before the file.
+        // Otherwise only the records that share a key with the file are needed, and they are read after it.
         let unsettled: HashSet<KeyDigest> = unknowns.keys(operation).collect();
         let others = match range.as_ref().filter(|_| !unsettled.is_empty()) {
             Some(range) => Some(Others::read(&self.admin, &unsettled, Some(range)).await?),
@@ -181,7 +186,7 @@ impl Reconcile {
             None => Others::read(&self.admin, &export.found, None).await?,
         };
 
-        // Without its key, an operator cannot ask the upstream about a record that is left.
+        // Add the keys that the file spells out. The operator needs them to look up unresolved records upstream.
         for record in unknowns.records.iter_mut().filter(|record| record.key.is_none()) {
             record.key = record.key_digest.and_then(|digest| in_text.get(&digest)).cloned();
         }
@@ -199,13 +204,16 @@ impl Reconcile {
             range: range.as_ref(),
             coverage: &coverage,
         });
-        // A damaged file covers nothing. It is refused, so that nobody answers it with `--covers`.
+        // Check the file also if it only leaves records as "not covered". A damaged file seems to cover no kind of
+        // request, and the report would then advise `--covers`.
         if plan.count(Action::NeverHappened) + plan.count(Action::Leave(Why::NotCovered)) > 0 {
-            let freed: HashSet<_> = plan
+            let freed_kinds: HashSet<_> = plan
                 .records(Action::NeverHappened)
                 .filter_map(|record| record.kind_digest)
                 .collect();
-            let is_excluded = |kind| coverage.excludes(&kind) && !freed.contains(&kind);
+            // The file need not contain the successes of a kind of request that it does not cover, unless keys of
+            // that kind are about to be freed.
+            let is_excluded = |kind| coverage.excludes(&kind) && !freed_kinds.contains(&kind);
             others.controls.retain(|control| !control.kind.is_some_and(is_excluded));
             checks.before_freeing(&export, &unsettled, &others.controls).map_err(invalid)?;
         }
@@ -254,7 +262,8 @@ impl Reconcile {
         Ok((file, metadata.modified().ok().filter(|_| metadata.is_file())))
     }
 
-    /// A file knows nothing of the time after it was written, whatever `--until` says.
+    /// The period for which the file is complete, or `None` if no keys are to be freed. It ends no later than
+    /// the time when the file was written, whatever `--until` says.
     fn range(&self, unknowns: &Unknowns, written: Option<SystemTime>) -> Option<Range> {
         let until = self.until?.min(unknowns.read_at);
         Some(Range {
@@ -266,12 +275,14 @@ impl Reconcile {
         })
     }
 
-    /// With a range, the gateway checks each key that is to be freed against its record and its policy.
+    /// Applies the plan. With a range, the gateway checks again, against its record and its policy, whether each
+    /// key may be freed.
     async fn resolve(
         &self,
         plan: &Plan<'_>,
         range: Option<&Range>,
     ) -> Result<Vec<Attempt>, Failure> {
+        // Shortened, because the gateway limits the length of a note.
         let name: String = self.file_name().chars().take(900).collect();
         let note = self.note.clone().or_else(|| Some(format!("reconciled with {name}")));
         let author = Author { by: self.by.clone().unwrap_or_default(), note };
@@ -280,10 +291,10 @@ impl Reconcile {
             (Action::Completed, RequestedOutcome::Completed, None),
             (Action::NeverHappened, RequestedOutcome::NeverHappened, range.map(Range::to_export)),
         ] {
-            let seen = plan.records(action).map(|one| SeenRecord {
-                identity: one.identity.clone(),
-                fence: one.fence,
-                key_digest: one.key_digest.filter(|_| export.is_some()).map(|key| hex(&key)),
+            let seen = plan.records(action).map(|record| SeenRecord {
+                identity: record.identity.clone(),
+                fence: record.fence,
+                key_digest: record.key_digest.filter(|_| export.is_some()).map(|key| hex(&key)),
             });
             let seen: Vec<SeenRecord> = seen.collect();
             many::resolve(&self.admin, &seen, outcome, export.as_ref(), &author, &mut attempts)

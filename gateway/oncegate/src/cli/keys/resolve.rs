@@ -1,4 +1,5 @@
-//! `oncegate keys resolve` and `oncegate keys forget`: change records that an operator names.
+//! `oncegate keys resolve` tells the gateway whether a request with an unknown outcome has run.
+//! `oncegate keys forget` removes a record, so that its key runs again. Both call the admin API.
 
 use std::io::Read as _;
 
@@ -94,13 +95,13 @@ impl Resolve {
 
     fn answer(&self) -> Result<Option<SuppliedAnswer>, Failure> {
         let Some(status) = self.status else { return Ok(None) };
-        let mut lines = Vec::new();
+        let mut headers = Vec::new();
         for line in &self.header {
             let Some((name, value)) = line.split_once(':') else {
                 let rule = format!("--header {line}: `Name: value` is needed");
                 return Err(Failure::Invalid(rule));
             };
-            lines.push((name.trim().to_owned(), value.trim().to_owned()));
+            headers.push((name.trim().to_owned(), value.trim().to_owned()));
         }
         let body = match self.body.as_deref() {
             None => Vec::new(),
@@ -112,7 +113,7 @@ impl Resolve {
         };
         Ok(Some(SuppliedAnswer {
             status,
-            headers: Some(lines),
+            headers: Some(headers),
             body: None,
             body_base64: Some(STANDARD.encode(body)),
         }))
@@ -130,7 +131,7 @@ impl Forget {
 }
 
 fn read_body(path: &str) -> std::io::Result<Vec<u8>> {
-    /// As the admin API allows.
+    /// The largest body that the admin API accepts.
     const BODY_BYTES_MAX: u64 = 1 << 20;
     let mut body = Vec::new();
     match std::fs::File::open(path)?.take(BODY_BYTES_MAX + 1).read_to_end(&mut body)? as u64 {
@@ -139,7 +140,7 @@ fn read_body(path: &str) -> std::io::Result<Vec<u8>> {
     }
 }
 
-/// Changes one record, and prints what it was and what it is `now`.
+/// Posts a change of one record, and prints the record's earlier state. `now` describes its new state.
 async fn change(
     admin: &AdminClient,
     path: &str,

@@ -1,4 +1,5 @@
-//! `oncegate keys tail`: prints how requests end, as they do.
+//! `oncegate keys tail`: follows a running gateway, like `tail -f`, and prints each request with its outcome.
+//! The admin API calls such an entry a *decision*.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! `oncegate keys unknown`: the totals of unknown outcomes.
+//! `oncegate keys unknown`: prints how many requests have an unknown outcome (they may or may not have run), by
+//! operation and reason. It also shows the oldest one, and the one whose record expires first.
 
 use std::io::Write;
 use std::time::Duration;
@@ -61,7 +62,7 @@ fn print(out: &mut dyn Write, totals: &UnknownTotals) -> std::io::Result<()> {
     writeln!(out, "{} unknown{rest}", totals.total)
 }
 
-/// The time between two timestamps: in seconds, or from an hour on in minutes.
+/// Formats the time between two timestamps, such as `5m 3s`, `2h 5m` or `3d 2h`.
 fn between(earlier: &Option<Time>, later: &Option<Time>) -> String {
     let time = |value: &Option<Time>| humantime::parse_rfc3339(&value.as_ref()?.0).ok();
     let span = time(later).zip(time(earlier)).and_then(|(to, from)| to.duration_since(from).ok());

@@ -1,5 +1,7 @@
-//! Describes a guarded route as its clients see it: from the policy, the manifests of its plugins,
-//! and the server's own refusals.
+//! Collects what `oncegate openapi` adds to a document for one guarded route: the key header that clients send,
+//! the gateway's response headers, and its *refusals* (its own error responses).
+//!
+//! The facts come from the policy, the manifests of the route's plugins, and sample refusals from the server.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -44,21 +46,22 @@ pub(super) async fn of(
     if guard.mode == Mode::Shadow {
         return Protection { request_headers, ..Protection::default() };
     }
-    let of_contract = contract_headers(route);
-    let mut own = guard.plugins.iter().filter_map(|name| plugins.get(name.as_str()));
+    let from_contract = contract_headers(route);
+    let mut route_plugins = guard.plugins.iter().filter_map(|name| plugins.get(name.as_str()));
     // A protocol plugin writes refusals in its own form, which depends on the request.
-    let samples = match own.any(|plugin| plugin.protocol_exports().refuse) {
+    let samples = match route_plugins.any(|plugin| plugin.protocol_exports().refuse) {
         true => Vec::new(),
         false => refusals::of_route(route, settings).await,
     };
     Protection {
         request_headers,
-        refusals: samples.into_iter().map(|sample| refusal(sample, &of_contract)).collect(),
-        answer_headers: ON_ANSWERS.into_iter().map(header).chain(of_contract).collect(),
+        refusals: samples.into_iter().map(|sample| refusal(sample, &from_contract)).collect(),
+        answer_headers: ON_ANSWERS.into_iter().map(header).chain(from_contract).collect(),
     }
 }
 
-/// The first header in which a plugin of the route looks for the key.
+/// The request headers to document: the first header in which a plugin of the route looks for the key, and
+/// `Repeatability-First-Sent` if the route's contract uses it.
 fn request_headers(
     route: &Route,
     guard: &Guard,
@@ -99,7 +102,8 @@ fn request_headers(
     headers
 }
 
-/// The header that a manifest promises to take the key from, or that is all it asks for.
+/// The header from which a plugin takes the key, according to its manifest: the attribute `key-header`, or else
+/// an attribute `asks-for` of the form "the header NAME".
 pub(super) fn key_header(plugin: &Plugin) -> Option<String> {
     let attribute = |wanted: &str| {
         let (_, value) = plugin.manifest().attributes.iter().find(|(name, _)| name == wanted)?;
@@ -112,6 +116,7 @@ pub(super) fn key_header(plugin: &Plugin) -> Option<String> {
     Some(if is_lower_case { capitalised(&parsed) } else { name.to_owned() })
 }
 
+/// The response headers that the route's `contract` setting adds.
 fn contract_headers(route: &Route) -> Vec<Header> {
     let Some(contract) = &route.contract else { return Vec::new() };
     let named = |name: &HeaderName, description: &str| header((&capitalised(name), description));
@@ -125,7 +130,7 @@ fn contract_headers(route: &Route) -> Vec<Header> {
     echoed.chain(advice).chain(contract.repeatability.then(|| header(result))).collect()
 }
 
-fn refusal(sample: SampleRefusal, of_contract: &[Header]) -> Refusal {
+fn refusal(sample: SampleRefusal, from_contract: &[Header]) -> Refusal {
     let SampleRefusal { status, code, title, headers, body, .. } = sample;
     let names = headers.keys().filter(|name| *name != CONTENT_TYPE && *name != CACHE_CONTROL);
     let described = names.map(|name| {
@@ -142,7 +147,7 @@ fn refusal(sample: SampleRefusal, of_contract: &[Header]) -> Refusal {
         body,
         headers: [header(STATUS)]
             .into_iter()
-            .chain(of_contract.iter().cloned())
+            .chain(from_contract.iter().cloned())
             .chain(described)
             .collect(),
     }

@@ -16,8 +16,9 @@ const LINE_EVERY: Duration = Duration::from_secs(5);
 
 /// The bar disappears when this is dropped.
 pub(super) struct Display {
-    /// It also counts when there is no terminal to draw on.
+    /// Without a terminal the bar is not drawn, but it still holds the count for the plain lines.
     bar: RefCell<ProgressBar>,
+    /// When the last plain line was printed.
     printed: Cell<Instant>,
     is_terminal: bool,
 }

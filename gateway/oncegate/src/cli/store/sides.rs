@@ -1,4 +1,7 @@
-//! Finds the settings of the stores that a command names, and opens them in one namespace.
+//! Opens the stores for `oncegate store copy` and `unmark`. A *side* is one such store: the source or the target.
+//!
+//! A store is given as a URL or as a policy file. Both sides must use the same namespace, because it is part of
+//! each record's identity: under another namespace, no retry would find its record.
 
 use std::path::Path;
 use std::time::Duration;
@@ -12,33 +15,35 @@ use crate::cli::failure::Failure;
 
 /// The prefix of the variables that set the fields of `[store]` for a gateway.
 const STORE: &str = "ONCEGATE_STORE__";
-/// A command of a copy handles hundreds of records, and no client waits for it.
+/// The lowest `store.timeout` for a copy. One call to the store handles hundreds of records, and no client waits.
 const TIMEOUT_MIN: Duration = Duration::from_secs(30);
-/// For the same reason. Far less than the time for which a command holds its lock.
+/// The lowest `store.wait_timeout`, for the same reason. It is far less than the time for which a copy holds its lock.
 const WAIT_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 
 /// A store on the command line.
 pub(super) struct Named {
     argument: &'static str,
     settings: StoreSettings,
-    /// Whether its namespace is more than the default of a URL.
+    /// Whether a policy or a variable gives the namespace. With only a URL, `settings` has just the default.
     has_namespace: bool,
 }
 
 impl Named {
-    /// `text` is a URL or the path of a policy. Variables with the prefix `own` set fields of this store.
-    /// A gateway's variables cannot say which of two URLs they are for, so they apply only to a policy
-    /// then.
+    /// `text` is a URL or the path of a policy. Environment variables with `own_prefix`, such as
+    /// `ONCEGATE_FROM_`, set fields of this store. A command with two stores passes such a prefix. The usual
+    /// `ONCEGATE_STORE__` variables then apply only to a policy, because they cannot say which URL they are for.
     pub(super) fn read(
         argument: &'static str,
         text: &str,
-        own: Option<&str>,
+        own_prefix: Option<&str>,
     ) -> Result<Self, Failure> {
         let is_url = text.starts_with("embedded:")
             || text.contains("://")
             || (is_postgres(text) && !Path::new(text).exists());
         let mut fields = Vec::new();
-        for prefix in [(!is_url || own.is_none()).then_some(STORE), own].into_iter().flatten() {
+        for prefix in
+            [(!is_url || own_prefix.is_none()).then_some(STORE), own_prefix].into_iter().flatten()
+        {
             fields.extend(std::env::vars_os().filter_map(|(name, value)| {
                 let field = name.to_str()?.strip_prefix(prefix)?.to_owned();
                 (!value.is_empty()).then(|| (field, value.to_string_lossy().into_owned()))
@@ -52,7 +57,7 @@ impl Named {
                 let problems = problems.to_string().replace(&format!("{STORE}URL"), "URL");
                 Failure::Invalid(format!(
                     "{argument}: {}",
-                    problems.replace(STORE, own.unwrap_or(STORE))
+                    problems.replace(STORE, own_prefix.unwrap_or(STORE))
                 ))
             })?;
         settings.timeout = settings.timeout.max(TIMEOUT_MIN);
@@ -81,14 +86,16 @@ impl Named {
     }
 }
 
-/// The namespace on which all who name one agree.
+/// The namespace on which `--namespace` (`given`) and `others` agree, or `None` if none of them names one. Each of
+/// `others` is the name of a source, for the error, and its namespace.
 fn agreed(
     given: Option<String>,
     others: impl IntoIterator<Item = Option<(&'static str, String)>>,
 ) -> Result<Option<String>, Failure> {
-    let mut all = [given.map(|name| ("--namespace", name))].into_iter().chain(others).flatten();
-    let Some((first, name)) = all.next() else { return Ok(None) };
-    match all.find(|(_, other)| *other != name) {
+    let mut namespaces =
+        [given.map(|name| ("--namespace", name))].into_iter().chain(others).flatten();
+    let Some((first, name)) = namespaces.next() else { return Ok(None) };
+    match namespaces.find(|(_, other)| *other != name) {
         None => Ok(Some(name)),
         Some((second, other)) => Err(Failure::Invalid(format!(
             "{first} has the namespace {name:?}, and {second} has {other:?}. The namespace is part of each \
@@ -121,7 +128,8 @@ pub(super) async fn open_both(
     let noted = source.noted_namespace().await?.map(|name| ("the source's last gateway", name));
     match agreed(given, named.into_iter().chain([noted]))? {
         Some(namespace) => to.settings.namespace = namespace,
-        // A server shows a wrong namespace by being empty. A directory has its records under any.
+        // In a database server, a wrong namespace is noticed because it has no records. An embedded store returns
+        // its records under any namespace, so the default must not be assumed.
         None if matches!(from.settings.address, StoreAddress::Embedded(_)) => {
             source.close().await;
             return Err(Failure::Invalid(format!(

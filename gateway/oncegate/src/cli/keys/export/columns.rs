@@ -1,8 +1,9 @@
-//! Collects the keys of an export, and decides which column has them.
+//! Collects the values of an export (a file of executed keys), and decides which column has the keys.
 //!
-//! The column is the one that the operator names; else the one whose title means "idempotency key"; else
-//! the only one that has keys which are looked for. Until that is decided, each column is collected.
-//! The other columns are searched too, until the chosen one has such a key: a title may mislead.
+//! In order of preference, that is the column that the operator names with `--column`, the one whose title
+//! means "idempotency key", or the only one that contains a *known* key (a key of one of the gateway's records).
+//! The choice is final only at the end of the file, so results are collected for each column. A title may
+//! mislead, so the other columns are searched too, until a known key is found in the preferred one.
 
 use std::collections::{HashMap, HashSet};
 
@@ -12,25 +13,25 @@ use super::paging::Paging;
 use super::spelling::{each_key, fault_of, trim};
 use super::unexplained::{Place, Row, Unexplained};
 
-/// PostgreSQL allows 1600.
+/// More than a table of PostgreSQL can have (1600).
 pub(super) const COLUMNS_MAX: usize = 2000;
 const TITLES_SHOWN: usize = 20;
 
-/// Says whether a key is looked for.
+/// Returns `Some` if the text is a known key.
 pub(in crate::cli::keys) type Lookup<'a> = &'a dyn Fn(&str) -> Option<Known>;
 
-/// A key that is looked for.
+/// A key that one of the gateway's records has.
 #[derive(Clone, Copy)]
 pub(in crate::cli::keys) struct Known {
     pub(in crate::cli::keys) digest: KeyDigest,
-    /// It explains this many rows. Several callers may have used it.
+    /// How many executions have used the key, and so how many rows may have it. Several callers may use one key.
     pub(in crate::cli::keys) executions: u32,
 }
 
 /// What was read from a file.
 #[derive(Debug, Default)]
 pub(in crate::cli::keys) struct Export {
-    /// The keys that are looked for, and are in the file.
+    /// The known keys that are in the file.
     pub(in crate::cli::keys) found: HashSet<KeyDigest>,
     /// How many keys the file has.
     pub(in crate::cli::keys) keys: u64,
@@ -40,9 +41,9 @@ pub(in crate::cli::keys) struct Export {
     pub(in crate::cli::keys) lacks_column: bool,
     /// How many rows have an empty key, or none.
     pub(in crate::cli::keys) without_key: u64,
-    /// A sign that the file is only a part of its export.
+    /// Evidence that the file was cut short, as text for the operator.
     pub(in crate::cli::keys) truncation: Option<String>,
-    /// Why the file may be only a part, if its format usually shows its end.
+    /// Weaker than `truncation`: the file's format usually marks its end, and this mark is missing.
     pub(in crate::cli::keys) open_end: Option<String>,
     pub(in crate::cli::keys) unreadable: Unreadable,
     pub(in crate::cli::keys) unexplained: Unexplained,
@@ -59,7 +60,7 @@ impl Export {
 #[derive(Debug, Default)]
 pub(in crate::cli::keys) struct Unreadable {
     pub(in crate::cli::keys) rows: u64,
-    /// Place and reason of the first.
+    /// Where the first such row is and what is wrong with it, such as "line 7: the key is too long".
     pub(in crate::cli::keys) first: Option<String>,
 }
 
@@ -77,33 +78,37 @@ pub(super) enum Rank {
     /// `key`, which may also be a primary key.
     Key,
     IdempotencyKey,
-    /// The operator's, apart from letter case and punctuation, or as the last part of a path in JSON.
+    /// The title equals `--column` apart from letter case and punctuation, or the last part of its JSON path does.
     Similar,
+    /// The title, or the column's number, is exactly `--column`.
     Chosen,
 }
 
+/// What has been read from one column. `export` becomes the result if this column has the keys.
 struct Column {
     title: String,
     rank: Rank,
     export: Export,
-    /// The rows that should have a key, if they are more than those of the file.
+    /// For a JSON list inside an object: the number of its items, each of which should have a key. Otherwise 0.
     rows: u64,
     /// The length of the shortest key, and whether only the latest key is that short.
     shortest: (usize, bool),
+    /// How many rows have had each known key so far.
     rows_by_key: HashMap<KeyDigest, u32>,
 }
 
 pub(super) struct Columns<'a> {
-    /// The operator's choice.
+    /// The value of `--column`.
     pub(super) chosen: Option<&'a str>,
     lookup: Lookup<'a>,
     /// How many unexplained rows each column keeps.
     rows_kept: usize,
     list: Vec<Column>,
+    /// The rank that a column needs to be a candidate: the highest so far, and at least `Similar` with `--column`.
     best: Rank,
-    /// The highest rank of a column that has a key which is looked for.
+    /// The highest rank of a column in which a known key was found.
     best_found: Option<Rank>,
-    /// The rows that should have a key.
+    /// The number of rows that should have a key.
     pub(super) rows: u64,
     pub(super) truncation: Option<String>,
     pub(super) open_end: Option<String>,
@@ -130,33 +135,37 @@ impl<'a> Columns<'a> {
         }
     }
 
+    /// Ranks a column's title, or a JSON path such as `data.idempotency_key`.
     pub(super) fn rank(&self, title: &str) -> Rank {
-        let letters = |text: &str| -> String {
+        let normalised = |text: &str| -> String {
             text.chars()
                 .filter(|letter| letter.is_alphanumeric())
                 .flat_map(char::to_lowercase)
                 .collect()
         };
-        let last = letters(title.rsplit('.').next().unwrap_or_default());
+        let last_part = normalised(title.rsplit('.').next().unwrap_or_default());
         if let Some(chosen) = self.chosen {
-            let similar = letters(chosen);
+            let wanted = normalised(chosen);
             return match trim(title) == chosen {
                 true => Rank::Chosen,
-                false if !similar.is_empty() && [letters(title), last].contains(&similar) => {
+                false if !wanted.is_empty() && [normalised(title), last_part].contains(&wanted) => {
                     Rank::Similar
                 }
                 false => Rank::None,
             };
         }
-        let last = last.strip_suffix('s').unwrap_or(&last);
-        let kind =
-            ["key", "token", "id"].iter().find_map(|end| last.strip_suffix(end)).unwrap_or(last);
+        let last_part = last_part.strip_suffix('s').unwrap_or(&last_part);
+        let stem = ["key", "token", "id"]
+            .iter()
+            .find_map(|end| last_part.strip_suffix(end))
+            .unwrap_or(last_part);
+        // A longer text is more likely a sentence above the table than the title of a column.
         let is_title = title.split_whitespace().count() <= 3;
         if is_title
-            && ["idempotency", "idempotence", "idempotent"].iter().any(|word| kind.ends_with(word))
+            && ["idempotency", "idempotence", "idempotent"].iter().any(|word| stem.ends_with(word))
         {
             Rank::IdempotencyKey
-        } else if last == "key" {
+        } else if last_part == "key" {
             Rank::Key
         } else {
             Rank::None
@@ -202,7 +211,8 @@ impl<'a> Columns<'a> {
         match fault_of(bare) {
             Some(why) => export.unreadable.add(place, why),
             None => {
-                // The row counts for the closest spelling.
+                // The value may match several known keys. All count as found, but only the first, whose
+                // spelling is closest to the value, explains the row.
                 let mut first = None;
                 each_key(text, &mut |key: &str| {
                     let known = lookup(key);
@@ -225,13 +235,14 @@ impl<'a> Columns<'a> {
         }
     }
 
-    /// Takes a line that is no row of the table, and may or may not be its heading.
+    /// Takes a line above the table. It may be a heading or a damaged row, so it counts as unexplained.
     pub(super) fn take_stray(&mut self, text: &str, place: Place) {
         let row = Row { place, value: trim(text).to_owned(), is_repeated: false };
         self.strays.add(row, self.rows_kept);
     }
 
-    /// The file ends in this column, without a line break. Many whole files do, so that alone says nothing.
+    /// Notes that the file ends in this column without a line break. Many complete files do, so the file counts
+    /// as cut short only if its last key is also shorter than all others.
     pub(super) fn ends_in(&mut self, index: usize) {
         if let Some(Column { export, shortest: (_, true), .. }) = self.list.get_mut(index) {
             let sign = "its last key is shorter than all others, and no line break follows it";
@@ -239,7 +250,8 @@ impl<'a> Columns<'a> {
         }
     }
 
-    /// This column is in a list of this many rows, and `paging` is around that.
+    /// Notes that this column is in a JSON list of `rows` items inside an object. `paging` has what the object's
+    /// other fields say about further pages.
     pub(super) fn wrap(&mut self, index: usize, rows: u64, paging: &Paging) {
         let column = &mut self.list[index];
         column.rows = rows;
@@ -253,23 +265,24 @@ impl<'a> Columns<'a> {
         self.list[index].export.unreadable.add(place, why);
     }
 
-    /// Whether a text that is not taken as a key stands for one that is looked for.
+    /// Whether `text` is a spelling of a known key. Unlike `take`, this adds nothing to a column.
     pub(super) fn is_looked_for(&self, text: &str) -> bool {
         let mut is_found = false;
         each_key(text, &mut |key: &str| is_found |= (self.lookup)(key).is_some());
         is_found
     }
 
+    /// Chooses the column of keys, and returns what was read from it. Fails if the choice is in doubt.
     pub(super) fn finish(self) -> Result<Export, String> {
         let Self { chosen, list, best, rows, truncation, open_end, unreadable, strays, .. } = self;
         let all_titles = titles(&list);
-        let is_only = list.len() <= 1;
+        let has_one_column = list.len() <= 1;
         let (mut candidates, mut others): (Vec<_>, Vec<_>) =
-            list.into_iter().partition(|one| one.rank >= best);
+            list.into_iter().partition(|candidate| candidate.rank >= best);
         if let Some(chosen) = chosen.filter(|_| candidates.is_empty() && rows > 0) {
             return Err(format!("has no column {chosen:?}. Its columns are: {all_titles}"));
         }
-        if best == Rank::None && !is_only {
+        if best == Rank::None && !has_one_column {
             candidates.retain(|column| !column.export.found.is_empty());
         }
         if candidates.len() > 1 {
@@ -278,7 +291,7 @@ impl<'a> Columns<'a> {
                 "has several columns that may be the key: {titles}. Choose one with --column"
             ));
         }
-        let Some(Column { title, mut export, rows: own_rows, .. }) = candidates.pop() else {
+        let Some(Column { title, mut export, rows: column_rows, .. }) = candidates.pop() else {
             return Ok(Export { lacks_column: rows > 0, unreadable, ..Export::default() });
         };
         others.retain(|column| !column.export.found.is_empty());
@@ -292,7 +305,7 @@ impl<'a> Columns<'a> {
         export.truncation = truncation.or(export.truncation);
         export.open_end = open_end.or(export.open_end);
         export.column = Some(title).filter(|title| !title.is_empty());
-        export.without_key = rows.max(own_rows).saturating_sub(export.keys);
+        export.without_key = rows.max(column_rows).saturating_sub(export.keys);
         export.unreadable.rows += unreadable.rows;
         export.unreadable.first = unreadable.first.or(export.unreadable.first);
         export.unexplained.append(strays);

@@ -1,4 +1,7 @@
-//! Finds every piece of a file's text that may be a key, whatever the layout of the file is.
+//! Finds every piece of an export's text that may be a key, whatever the layout of the file is.
+//!
+//! This is a safety net for `keys reconcile`: a key that appears anywhere in the file is not freed, even if it
+//! is outside the column of keys.
 //!
 //! The gateway has only digests of keys, so the text cannot be searched for them. Each piece is hashed
 //! instead. To try all substrings would take 255 hashes for each byte, and would find `order-7` in
@@ -12,13 +15,13 @@ use oncegate_core::key::KEY_BYTES_MAX;
 
 use super::spelling::each_key;
 
-/// They end a word. Few keys contain them.
+/// The bytes that separate words. Few keys contain them.
 const SEPARATORS: &[u8] = b" ,;|\"";
-/// The most words of a key that is found outside its column.
+/// A key may contain separators, so runs of up to this many words are tried too.
 const PHRASE_WORDS_MAX: usize = 8;
 /// A longer line is searched in parts that overlap.
 const LINE_BYTES_MAX: usize = 16 << 10;
-/// A shorter key is inside other values by chance.
+/// Shorter substrings are not tried, because a short key may occur inside other values by chance.
 const SUBSTRING_BYTES_MIN: usize = 8;
 
 /// Is called with each piece.
@@ -28,7 +31,7 @@ pub(in crate::cli::keys) type Visit<'a> = &'a dyn Fn(&str);
 pub(super) struct Searched<'a, R> {
     inner: R,
     visit: Option<Visit<'a>>,
-    /// Printable ASCII, as keys are. Any other byte ends it.
+    /// The current run of printable ASCII. Keys contain no other bytes, so any other byte ends the run.
     line: String,
 }
 
@@ -58,7 +61,7 @@ impl<R: Read> Read for Searched<'_, R> {
     }
 }
 
-/// Calls `visit` with each substring that is too long to be a key by chance.
+/// Calls `visit` with each substring that is long enough not to match a key by chance.
 pub(in crate::cli::keys) fn each_substring(text: &str, visit: Visit<'_>) {
     for start in 0..text.len() {
         let ends = start + SUBSTRING_BYTES_MIN..=text.len().min(start + KEY_BYTES_MAX);
@@ -84,14 +87,14 @@ fn search_line(line: &str, visit: Visit<'_>) {
 
 fn search_word(word: &str, visit: Visit<'_>) {
     let bytes = word.as_bytes();
-    // Each piece of a rule would be tried.
+    // In a table's border, such as `-----+-----`, every position is an edge, so every substring would be tried.
     if !bytes.iter().any(u8::is_ascii_alphanumeric) {
         return offer(word, visit);
     }
-    let is_inside = |at: usize| {
+    let splits_alphanumerics = |at: usize| {
         (1..bytes.len()).contains(&at) && bytes[at - 1..=at].iter().all(u8::is_ascii_alphanumeric)
     };
-    let edges: Vec<usize> = (0..=bytes.len()).filter(|at| !is_inside(*at)).collect();
+    let edges: Vec<usize> = (0..=bytes.len()).filter(|at| !splits_alphanumerics(*at)).collect();
     for (index, start) in edges.iter().enumerate() {
         let ends = edges[index + 1..].iter().take_while(|end| *end - start <= KEY_BYTES_MAX);
         ends.for_each(|end| offer(&word[*start..*end], visit));

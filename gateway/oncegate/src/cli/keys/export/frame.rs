@@ -1,14 +1,16 @@
-//! The lines that a database's client prints around the rows of a table, and what they say about its end.
+//! Recognises the lines that psql or mysql print around a table, such as `----+----` and `(3 rows)`.
 //!
-//! A line that is not known here is read as a row, and is then unexplained.
+//! In an export of keys, these lines must not be read as rows. They also show whether the table is complete.
+//! A line that is not recognised here is read as a row, and is then reported as matching no record.
 
 /// What psql and mysql print for the statements around a query.
 const STATUS_LINES: [&str; 7] =
     ["BEGIN", "START TRANSACTION", "SET", "COMMIT", "ROLLBACK", "Timing is on.", "Bye"];
 
-/// A line that is no row.
+/// A line that is not a row of data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Decoration {
+    /// A horizontal border, such as `+----+----+`.
     Rule,
     /// Such as `(3 rows)` or `3 rows in set`.
     Count(u64),
@@ -17,7 +19,7 @@ pub(super) enum Decoration {
 }
 
 impl Decoration {
-    /// `line` is without its delimiters.
+    /// `None` for a row of data. `line` is the fields of the line, joined without their delimiters.
     pub(super) fn of(line: &[u8]) -> Option<Self> {
         let line = std::str::from_utf8(line.trim_ascii()).ok()?;
         if line.len() >= 3 && line.bytes().all(|byte| b"-+=|: ".contains(&byte)) {
@@ -32,13 +34,15 @@ impl Decoration {
     }
 }
 
-/// What the decorations of a file have said so far. Joined files have several tables.
+/// What the decorations read so far say about the table. Concatenated files have several tables.
 #[derive(Default)]
 pub(super) struct Frame {
+    /// The sum of all lines such as `(3 rows)`.
     stated_rows: u64,
+    /// How many such lines there were: one for each table.
     counts: u64,
     has_rule: bool,
-    /// Whether a row has followed a rule, and no rule or count has followed it.
+    /// Whether a row has followed a border, and no border or row count has come since.
     is_open: bool,
 }
 
@@ -59,23 +63,23 @@ impl Frame {
         self.is_open = self.has_rule;
     }
 
-    /// A sign that rows are missing.
+    /// A message if the number of rows that were read differs from the number that the file states.
     pub(super) fn truncation(&self, read: u64, has_titles: bool) -> Option<String> {
         let stated = self.stated_rows;
-        // A title that was not recognised has been read as a row.
+        // A header row that was not recognised has been read as data, so each table may have one row more.
         let most = stated.saturating_add(if has_titles { 0 } else { self.counts });
         (self.counts > 0 && !(stated..=most).contains(&read))
             .then(|| format!("it says that it has {stated} rows, and {read} were read"))
     }
 
-    /// Why the table may go on, although nothing says so.
+    /// A message if the table has a border above its rows but nothing below them, so that it may be cut short.
     pub(super) fn open_end(&self) -> Option<String> {
         let sign = "its table does not end with a border or a line such as `(3 rows)`";
         self.is_open.then(|| sign.to_owned())
     }
 }
 
-/// psql translates its word for "rows".
+/// The number in `(3 rows)` or `3 rows in set`. psql translates "rows", so any words may be in the brackets.
 fn stated_rows(line: &str) -> Option<u64> {
     let inner = line.strip_prefix('(').and_then(|rest| rest.strip_suffix(')'));
     let (count, unit) = inner.unwrap_or(line).split_once(' ')?;

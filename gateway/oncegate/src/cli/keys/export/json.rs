@@ -1,7 +1,7 @@
-//! Reads keys from JSON: one value a line, an array, or an object that wraps an array.
+//! Reads an export of keys in JSON: one value on each line, an array, or an object that wraps an array.
 //!
-//! Each string or integer belongs to the column that its path names, such as `data.idempotency_key`.
-//! Positions in arrays are not part of a path. No document is held in memory.
+//! The JSON is treated as a table. Each string or integer belongs to the column that its path names, such as
+//! `data.idempotency_key`. Positions in arrays are not part of a path. No document is held in memory.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -15,7 +15,8 @@ use super::unexplained::Place;
 
 const PATH_BYTES_MAX: usize = 1024;
 
-/// A key in braces or brackets, such as a GUID, is not JSON.
+/// Whether a file that begins with `head` is JSON. The first byte does not decide that, because a plain list
+/// may begin with a key in braces or brackets, such as a GUID.
 pub(super) fn is_json(head: &[u8]) -> bool {
     let mut bytes = head.iter().filter(|byte| !byte.is_ascii_whitespace());
     match (bytes.next(), bytes.next()) {
@@ -78,11 +79,13 @@ pub(super) fn read(text: Text<'_>, columns: &mut Columns<'_>) -> Result<(), Stri
     Ok(())
 }
 
+/// A serde visitor that passes each value to its column while the JSON is parsed.
 struct Walker<'a, 'b> {
     columns: &'a mut Columns<'b>,
     value_bytes: ValueBytes,
     /// The column of each path.
     indexes: HashMap<String, usize>,
+    /// The path of the current value: the names of the open fields, joined by dots.
     path: String,
     /// How many objects are open.
     depth: usize,
@@ -90,7 +93,7 @@ struct Walker<'a, 'b> {
     arrays: u64,
     /// The `depth` of the innermost open array that is inside an object.
     array_depth: Option<usize>,
-    /// The number of the present item in that array.
+    /// The number of the current item in that array, from 1.
     item: u64,
     /// How many items such arrays have, by their path.
     items: HashMap<String, u64>,
@@ -98,10 +101,10 @@ struct Walker<'a, 'b> {
 }
 
 impl Walker<'_, '_> {
-    /// Begins a string, a number or null. Returns its column and place.
+    /// Does the bookkeeping for a scalar value. Returns the index of its column, and its place for messages.
     fn begin_value<E: Error>(&mut self, value: Member<'_>) -> Result<(usize, Place), E> {
         self.value_bytes.set(0);
-        // A row may have a list with pages of its own.
+        // Only fields outside the lists count as pagination, because a row may contain a paginated list of its own.
         if self.array_depth.is_none() && self.depth > 0 {
             self.paging.take(&self.path, value);
         }
@@ -176,7 +179,7 @@ impl<'de> Visitor<'de> for &mut Walker<'_, '_> {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
         self.arrays += u64::from(self.depth == 0);
-        let outer = self.array_depth;
+        let outer_array_depth = self.array_depth;
         let mut count = 0_u64;
         self.array_depth = Some(self.depth).filter(|depth| *depth > 0);
         let outer_item = std::mem::replace(&mut self.item, 1);
@@ -186,7 +189,9 @@ impl<'de> Visitor<'de> for &mut Walker<'_, '_> {
         }
         self.item = outer_item;
         // An array directly inside another has been counted as its item.
-        if std::mem::replace(&mut self.array_depth, outer) != outer && count > 0 {
+        if std::mem::replace(&mut self.array_depth, outer_array_depth) != outer_array_depth
+            && count > 0
+        {
             *self.items.entry(self.path.clone()).or_default() += count;
         }
         if self.items.len() > COLUMNS_MAX {
@@ -202,19 +207,19 @@ impl<'de> Visitor<'de> for &mut Walker<'_, '_> {
             self.paging.begin_page();
         }
         self.depth += 1;
-        let parent = self.path.len();
+        let parent_path_bytes = self.path.len();
         while let Some(name) = members.next_key::<String>()? {
-            if parent + name.len() > PATH_BYTES_MAX {
+            if parent_path_bytes + name.len() > PATH_BYTES_MAX {
                 return Err(A::Error::custom(format!(
                     "has a name of more than {PATH_BYTES_MAX} bytes"
                 )));
             }
-            if parent > 0 {
+            if parent_path_bytes > 0 {
                 self.path.push('.');
             }
             self.path.push_str(&name);
             members.next_value_seed(&mut *self)?;
-            self.path.truncate(parent);
+            self.path.truncate(parent_path_bytes);
         }
         self.depth -= 1;
         Ok(())

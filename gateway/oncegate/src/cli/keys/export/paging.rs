@@ -1,18 +1,19 @@
-//! Decides whether a JSON answer is the last page of its list.
+//! Decides whether a JSON export, such as `{"data": [...], "has_more": true}`, is the last page of its list.
 //!
-//! APIs have many names for a cursor. So an object around the rows must show that the list ends, or have
-//! nothing but the rows. The known names only make the verdict sharper.
+//! If a page is missing, its keys could be freed although they have run. APIs have many names for a cursor, so
+//! an unknown field may be one. The object around the rows must therefore show that the list ends, or have
+//! nothing but the rows. The known field names only turn "may be cut short" into "is cut short" or "is complete".
 
-/// The members with which APIs say that another page follows, in lower case and without punctuation.
+/// The fields with which APIs say that another page follows, in lower case and without punctuation.
 const MORE_PAGES: [&str; 5] =
     ["hasmore", "hasnext", "hasnextpage", "istruncated", "incompleteresults"];
-/// The members that count the rows of all pages.
+/// The fields that count the rows of all pages.
 const TOTALS: [&str; 6] =
     ["total", "totalcount", "totalsize", "totalelements", "totalresults", "totalitems"];
-/// How much of a member's path a message shows.
+/// How much of a field's path a message shows.
 const PATH_CHARS_SHOWN: usize = 60;
 
-/// A value that is in no array of an object.
+/// The value of a field beside the list of rows.
 #[derive(Clone, Copy)]
 pub(super) enum Member<'a> {
     Null,
@@ -21,11 +22,12 @@ pub(super) enum Member<'a> {
     Text(&'a str),
 }
 
-/// What the members beside the rows say. Each has the path of the member.
+/// What the fields beside the rows say. Each `String` here and in `Page` is the path of a field, for messages.
 #[derive(Default)]
 pub(super) struct Paging {
-    /// Of joined pages, the last one decides.
+    /// The latest page. If the file has several pages in a row, the last one decides.
     page: Page,
+    /// The highest total that any page states.
     total: Option<(u64, String)>,
 }
 
@@ -34,7 +36,7 @@ struct Page {
     has_more: Option<(bool, String)>,
     cursor: Option<String>,
     has_empty_cursor: bool,
-    /// The first member whose meaning is not known.
+    /// The first field whose meaning is not known.
     other: Option<String>,
 }
 
@@ -43,38 +45,40 @@ impl Paging {
         self.page = Page { has_more: self.page.has_more.take(), ..Page::default() };
     }
 
+    /// Notes what one field says about pagination.
     pub(super) fn take(&mut self, path: &str, member: Member<'_>) {
-        let letters = |text: &str| -> String {
-            let kept = text.chars().filter(char::is_ascii_alphanumeric);
-            kept.map(|letter| letter.to_ascii_lowercase()).collect()
+        let normalised = |text: &str| -> String {
+            let alphanumerics = text.chars().filter(char::is_ascii_alphanumeric);
+            alphanumerics.map(|letter| letter.to_ascii_lowercase()).collect()
         };
-        let name = letters(path.rsplit('.').next().unwrap_or_default());
-        let shown = || -> String {
+        let name = normalised(path.rsplit('.').next().unwrap_or_default());
+        let shown_path = || -> String {
             path.chars().take(PATH_CHARS_SHOWN).flat_map(char::escape_debug).collect()
         };
-        let is_cursor = letters(path).contains("next");
+        let is_cursor = normalised(path).contains("next");
         match member {
             Member::Flag(flag) if MORE_PAGES.contains(&name.as_str()) => {
-                self.page.has_more = Some((flag, shown()));
+                self.page.has_more = Some((flag, shown_path()));
             }
             Member::Null | Member::Flag(false) | Member::Text("" | "0") if is_cursor => {
                 self.page.has_empty_cursor = true;
             }
-            Member::Flag(_) | Member::Text(_) if is_cursor => self.page.cursor = Some(shown()),
+            Member::Flag(_) | Member::Text(_) if is_cursor => self.page.cursor = Some(shown_path()),
             Member::Null | Member::Text("") => {}
             Member::Text(text)
                 if TOTALS.contains(&name.as_str()) && text.parse::<u64>().is_ok() =>
             {
-                self.total = self.total.take().max(text.parse().ok().map(|total| (total, shown())));
+                self.total =
+                    self.total.take().max(text.parse().ok().map(|total| (total, shown_path())));
             }
             Member::Flag(_) | Member::Text(_) => {
-                self.page.other.get_or_insert_with(shown);
+                self.page.other.get_or_insert_with(shown_path);
             }
         }
     }
 
-    /// A sign that rows are missing. `wrapped_rows` is `None` if no object is around the rows: the members
-    /// are then their columns.
+    /// A message if the fields show that rows are missing. `wrapped_rows` is the length of the list inside the
+    /// object. It is `None` if no object is around the rows: a field such as `total` is then an ordinary column.
     pub(super) fn truncation(&self, wrapped_rows: Option<u64>) -> Option<String> {
         if let Some((true, path)) = &self.page.has_more {
             return Some(format!("it has `{path}: true`, so another page follows"));
@@ -87,7 +91,7 @@ impl Paging {
         Some(format!("it has `{cursor}`, so another page follows"))
     }
 
-    /// Why the list may go on, although nothing says so.
+    /// A message if an unknown field may be a cursor, and no known field shows that the list ends.
     pub(super) fn open_end(&self, rows: u64) -> Option<String> {
         let shows_end = self.page.has_more.is_some()
             || self.page.has_empty_cursor

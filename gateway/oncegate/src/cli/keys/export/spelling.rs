@@ -1,9 +1,10 @@
-//! The keys that a text in an export may stand for.
+//! Lists the idempotency keys that a value in an export may stand for.
 //!
-//! An upstream stores the header as it came, or the key that it parsed, or a UUID in its own format. An
-//! export may add quotes again.
+//! The value may differ from the key that the gateway saw. An upstream stores the header as it came, or the key
+//! that it parsed, or a UUID in its own format. The export may add quotes again. For example, `"""a1"""` in a
+//! CSV file may stand for the key `a1`.
 
-/// Removes spaces, and the byte order mark that joined files have in the middle.
+/// Removes spaces, and the byte order mark that concatenated files have in the middle.
 pub(super) fn trim(text: &str) -> &str {
     text.trim_matches(|letter: char| letter.is_whitespace() || letter == '\u{feff}')
 }
@@ -17,6 +18,8 @@ pub(super) fn each_key(text: &str, visit: &mut impl FnMut(&str)) {
     each_unquoted(bare, 2, visit);
 }
 
+/// Visits `text`, and what remains after removing up to `levels` layers of quotes. There may be two layers:
+/// the header's and the file's.
 fn each_unquoted(text: &str, levels: u8, visit: &mut impl FnMut(&str)) {
     visit(text);
     each_other_uuid(text, visit);
@@ -53,7 +56,8 @@ fn without_parameters(text: &str) -> Option<&str> {
     parameters.contains('=').then(|| key.trim_end())
 }
 
-/// A column of the type `uuid` forgets the letter case and the hyphens that the client has sent.
+/// If `text` is a UUID, visits its other spellings. A database column of the type `uuid` does not keep the
+/// letter case and the hyphens that the client has sent.
 fn each_other_uuid(text: &str, visit: &mut impl FnMut(&str)) {
     let has_hyphens =
         text.len() == 36 && [8, 13, 18, 23].iter().all(|at| text.as_bytes()[*at] == b'-');
@@ -74,11 +78,12 @@ fn each_other_uuid(text: &str, visit: &mut impl FnMut(&str)) {
     }
 }
 
-/// Why a text cannot be a key as the upstream got it.
+/// Why `text` cannot be an undamaged key, or `None` if it can.
 pub(super) fn fault_of(text: &str) -> Option<&'static str> {
-    /// A key of 255 quotes, escaped for the header and again for the file.
+    /// The worst case: a key of 255 quotation marks, escaped for the header and again for the file.
     const QUOTED_BYTES_MAX: usize = 4 * oncegate_core::key::KEY_BYTES_MAX + 8;
     let is_digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    // A spreadsheet writes a long number as `1.23457E+15`.
     let is_rounded = text.split_once("E+").is_some_and(|(number, exponent)| {
         is_digits(&number.replacen(['.', ','], "", 1)) && is_digits(exponent)
     });

@@ -1,4 +1,7 @@
-//! Reads keys from lines: CSV, TSV, the aligned output of psql and mysql, or one key a line.
+//! Reads an export of keys that consists of lines: CSV, TSV, the aligned output of psql and mysql, or a plain list.
+//!
+//! The delimiter and the *titles* (the header row) are guessed from the first rows. Then the whole file is read.
+//! A line that is skipped must not contain a known key unnoticed, because that key could then be freed and run twice.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -11,9 +14,9 @@ use super::frame::{Decoration, Frame};
 use super::spelling::trim;
 use super::text::Text;
 
-/// Where two fit equally well, the first wins: a comma may be a decimal sign.
+/// If two delimiters fit equally well, the earlier one wins. The comma is last because it may be a decimal sign.
 const DELIMITERS: [u8; 4] = *b"\t;|,";
-/// Makes each line one field. Text has no such byte.
+/// Makes each line one field, because text contains no zero byte.
 const NO_DELIMITER: u8 = 0;
 /// How many rows decide the layout.
 const SAMPLE_ROWS: usize = 100;
@@ -25,7 +28,7 @@ struct Layout {
     /// The titles, or else the first row that has the usual number of fields.
     first: ByteRecord,
     has_titles: bool,
-    /// The fields of a row without the empty ones at its end, which some programs leave out.
+    /// The fewest fields that a row must have. Empty fields at the end do not count: some programs leave them out.
     fields_min: usize,
 }
 
@@ -38,7 +41,7 @@ pub(super) fn read(text: Text<'_>, columns: &mut Columns<'_>) -> Result<(), Stri
     let (input, value_bytes) = text.into_reader();
     let mut reader = reader_of(input, layout.delimiter);
     let mut row = ByteRecord::new();
-    let mut has_begun = layout.first.is_empty();
+    let mut table_has_begun = layout.first.is_empty();
     while reader.read_byte_record(&mut row).map_err(|error| error.to_string())? {
         value_bytes.set(0);
         last_field = None;
@@ -46,14 +49,14 @@ pub(super) fn read(text: Text<'_>, columns: &mut Columns<'_>) -> Result<(), Stri
             frame.add(decoration);
             continue;
         }
-        let breaks = match row.as_slice().contains(&b'\n') {
+        let line_breaks = match row.as_slice().contains(&b'\n') {
             true => row.as_slice().iter().filter(|byte| **byte == b'\n').count() as u64,
             false => 0,
         };
-        let place = ("line", reader.position().line().saturating_sub(1 + breaks));
-        let is_first = (layout.has_titles || !has_begun) && is_same(&row, &layout.first);
-        has_begun |= is_first;
-        if is_first && layout.has_titles {
+        let place = ("line", reader.position().line().saturating_sub(1 + line_breaks));
+        let is_first_row = (layout.has_titles || !table_has_begun) && is_same(&row, &layout.first);
+        table_has_begun |= is_first_row;
+        if is_first_row && layout.has_titles {
             if hides_key(&row, layout.delimiter, columns) {
                 columns.unreadable.add(place, "it looks like a title, but is also a known key");
             }
@@ -61,7 +64,7 @@ pub(super) fn read(text: Text<'_>, columns: &mut Columns<'_>) -> Result<(), Stri
         }
         let fits = row.len() >= layout.fields_min && filled(&row) <= layout.first.len().max(1);
         // Above the titles there may be a heading. Without titles, it cannot be told from a damaged row.
-        if !has_begun && !hides_key(&row, layout.delimiter, columns) {
+        if !table_has_begun && !hides_key(&row, layout.delimiter, columns) {
             if !layout.has_titles {
                 columns.take_stray(&String::from_utf8_lossy(row.as_slice()), place);
             }
@@ -72,7 +75,7 @@ pub(super) fn read(text: Text<'_>, columns: &mut Columns<'_>) -> Result<(), Stri
             columns.unreadable.add(place, &why);
             continue;
         }
-        if breaks > 0 && hides_line_with_key(&row, layout.delimiter, columns) {
+        if line_breaks > 0 && hides_line_with_key(&row, layout.delimiter, columns) {
             columns
                 .unreadable
                 .add(place, "a quote is not closed, so the following lines cannot be read");
@@ -95,6 +98,8 @@ pub(super) fn read(text: Text<'_>, columns: &mut Columns<'_>) -> Result<(), Stri
 }
 
 impl Layout {
+    /// Guesses the layout. It prefers a row of several titles that names the column of keys, then a single such
+    /// title, then a delimiter that splits most rows into equally many fields, and last a plain list.
     fn of(text: &Text<'_>, columns: &Columns<'_>) -> Self {
         let sample = |delimiter: u8| (delimiter, sample_rows(text, delimiter));
         let mut samples: Vec<_> = DELIMITERS.into_iter().map(sample).collect();
@@ -102,7 +107,7 @@ impl Layout {
             samples.clear();
         }
         let (_, lines) = sample(NO_DELIMITER);
-        // `max_by_key` returns the last of equals.
+        // Reversed because `max_by_key` returns the last of equal items, and the first delimiter should win.
         let titled = samples.iter().rev().filter_map(|(delimiter, rows)| {
             let (rank, titles) = title_row(rows, columns)?;
             (titles.len() > 1).then_some((rank, *delimiter, rows, titles))
@@ -188,8 +193,9 @@ fn title_row<'r>(rows: &'r [ByteRecord], columns: &Columns<'_>) -> Option<(Rank,
         .max_by_key(|(_, row)| row.iter().filter(|field| !field.trim_ascii().is_empty()).count())
 }
 
-/// Whether the first row has titles, although none of them means "key". It must have nothing but words.
-/// Those differ from the other rows, which all have digits, or they are not ASCII, as keys are.
+/// Whether `first` is a row of titles, although none of them means "key". It must have only words, no digit and
+/// no known key. In addition, all rows below it must have digits, or it must be a single field that is not ASCII,
+/// and so cannot be a key.
 fn is_other_title(
     first: &ByteRecord,
     rows: &[ByteRecord],
@@ -225,7 +231,7 @@ fn filled(row: &ByteRecord) -> usize {
     (0..row.len()).rfind(|at| !row[*at].trim_ascii().is_empty()).map_or(0, |at| at + 1)
 }
 
-/// Joined files repeat their titles.
+/// Whether two rows are equal apart from spaces. It finds the titles, which concatenated files repeat.
 fn is_same(row: &ByteRecord, other: &ByteRecord) -> bool {
     let same = |(one, other): (&[u8], &[u8])| {
         trim(&String::from_utf8_lossy(one)) == trim(&String::from_utf8_lossy(other))
@@ -233,14 +239,14 @@ fn is_same(row: &ByteRecord, other: &ByteRecord) -> bool {
     row.len() == other.len() && row.iter().zip(other).all(same)
 }
 
-/// Whether any part of the row is a key that is looked for.
+/// Whether any part of the row is a known key.
 fn hides_key(row: &ByteRecord, delimiter: u8, columns: &Columns<'_>) -> bool {
     let mut parts =
         row.iter().flat_map(|field| field.split(move |byte| [delimiter, b'\n'].contains(byte)));
     parts.any(|part| columns.is_looked_for(&String::from_utf8_lossy(part)))
 }
 
-/// Whether a field of several lines has such a key.
+/// Whether a field that spans several lines contains a known key. An unclosed quote has then swallowed other rows.
 fn hides_line_with_key(row: &ByteRecord, delimiter: u8, columns: &Columns<'_>) -> bool {
     let several_lines: ByteRecord = row.iter().filter(|field| field.contains(&b'\n')).collect();
     hides_key(&several_lines, delimiter, columns)

@@ -1,4 +1,4 @@
-//! Turns the bytes of an export into UTF-8 with line feeds, and bounds their size.
+//! Decodes an export (a file of executed keys) into UTF-8 with line feeds, and limits its size.
 //!
 //! Bytes that are not UTF-8 pass unchanged. They are usually names in another column, and keys are ASCII.
 
@@ -17,6 +17,7 @@ const HEAD_BYTES: u64 = 256 << 10;
 const VALUE_BYTES_MAX: u64 = 16 << 20;
 const FILE_BYTES_MAX: u64 = 64 << 30;
 
+/// A decoded file. Its beginning has been read ahead, so that the format can be detected.
 pub(super) struct Text<'a> {
     /// The beginning of the text.
     pub(super) head: Vec<u8>,
@@ -24,12 +25,13 @@ pub(super) struct Text<'a> {
     pub(super) is_whole: bool,
     /// Whether what has been read ends with a line break.
     pub(super) ends_line: Rc<Cell<bool>>,
-    /// Gets the pieces of the whole text, while that is read.
+    /// If set, it is called with each piece of the text that may be a key, while the text is read.
     pub(super) visit: Option<Visit<'a>>,
     rest: Normalised<'a>,
 }
 
-/// The bytes that were read since the last value ended. Its reader resets it.
+/// Counts the bytes read since the last row or JSON value ended, to enforce `VALUE_BYTES_MAX`. The parser
+/// sets it to 0 after each row or value.
 pub(super) type ValueBytes = Rc<Cell<u64>>;
 
 impl<'a> Text<'a> {
@@ -38,9 +40,11 @@ impl<'a> Text<'a> {
         input.by_ref().take(4).read_to_end(&mut start).map_err(|error| error.to_string())?;
         // Without a byte order mark, the zero byte of an ASCII character shows UTF-16 and its order.
         let encoding = match start[..] {
+            // The signatures of ZIP (also `.xlsx`) and of `.xls`.
             [b'P', b'K', 3, 4] | [0xd0, 0xcf, 0x11, 0xe0] => {
                 return Err("is a spreadsheet or an archive: save it as CSV".to_owned());
             }
+            // The signatures of gzip and zstd.
             [0x1f, 0x8b, ..] | [0x28, 0xb5, 0x2f, 0xfd] => {
                 return Err("is compressed: unpack it, or pipe it to standard input".to_owned());
             }
@@ -83,6 +87,7 @@ impl<'a> Text<'a> {
 /// Writes CRLF and CR as LF, and enforces the limits.
 struct Normalised<'a> {
     inner: Box<dyn Read + 'a>,
+    /// Whether the previous byte was CR. A CRLF may be split between two reads.
     follows_return: bool,
     ends_line: Rc<Cell<bool>>,
     file_bytes: u64,
@@ -123,6 +128,7 @@ impl Read for Normalised<'_> {
                 }
                 self.follows_return = byte == b'\r';
             }
+            // If only the LF of a CRLF was read, read again: returning 0 would mean the end of the file.
             if kept > 0 || read == 0 {
                 return Ok(kept);
             }

@@ -1,6 +1,8 @@
-//! The rows of an export that no record accounts for.
+//! Collects the *unexplained* rows of an export: those that match none of the gateway's records, and those that
+//! repeat a key more often than it was executed.
 //!
-//! Such a row may be an executed key that a program has changed, so the operator must see them.
+//! Such a row may be an executed key that a program has changed, for example by dropping a leading zero. The real
+//! key then seems to be absent and could be freed, so the operator must see these rows.
 
 use std::collections::HashSet;
 use std::fmt;
@@ -8,16 +10,18 @@ use std::fmt;
 /// How much of a value a message shows.
 const VALUE_CHARS_SHOWN: usize = 80;
 
-/// A word such as "line", and a number.
+/// Where a row is in the file, such as `("line", 7)`.
 pub(super) type Place = (&'static str, u64);
 
 #[derive(Debug, Default)]
 pub(in crate::cli::keys) struct Unexplained {
     pub(in crate::cli::keys) rows: u64,
-    /// Those of them whose key has more rows than executions.
+    /// How many of these rows repeat a known key.
     pub(in crate::cli::keys) repeated: u64,
-    /// The first rows, and the first of each length: a changed key often has an unusual one.
+    /// Examples to show: the first rows, and the first row of each length, because a changed key often has an
+    /// unusual length.
     pub(in crate::cli::keys) kept: Vec<Row>,
+    /// The lengths of the values seen so far.
     lengths: HashSet<usize>,
 }
 

@@ -1,8 +1,8 @@
-//! Decides whether a file may free keys. It does no I/O.
+//! Decides whether `keys reconcile` may free the keys that are absent from a file of executed keys. It does no I/O.
 //!
-//! A key's absence proves something only if the file is whole, and each of its rows is explained: the row
-//! has the key of a record, or the operator has accepted it. No message names an option that overrides a
-//! check, because the reader would try it first.
+//! A freed key runs again on its next retry. Its absence proves that it never ran only if the file is complete,
+//! and each row is *explained*: the row has the key of a record, or the operator has accepted it. No message names
+//! an option that overrides a check, because the reader would try it first.
 
 use std::collections::HashSet;
 use std::fmt::Write as _;
@@ -15,10 +15,10 @@ use crate::cli::keys::export::Export;
 
 /// How many unexplained rows a message shows, without `--all`.
 const ROWS_SHOWN: usize = 10;
-/// How many unexplained rows these are chosen from.
+/// How many unexplained rows are kept in memory, from which the shown ones are chosen.
 const ROWS_KEPT: usize = 1000;
 
-/// What the operator says about the file.
+/// The options of `keys reconcile` that affect the checks. `lists_all` is `--all`.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Checks {
     pub(super) expect_keys: Option<u64>,
@@ -28,7 +28,8 @@ pub(super) struct Checks {
 }
 
 impl Checks {
-    /// How many unexplained rows the reader of the file must keep. Accepted rows are searched.
+    /// How many unexplained rows the reader of the file must keep. Rows that the operator accepts are all
+    /// needed, because they are later searched for keys.
     pub(super) fn rows_kept(&self) -> usize {
         let accepted = self.accept_unexplained.and_then(|rows| usize::try_from(rows).ok());
         if self.lists_all { usize::MAX } else { accepted.unwrap_or_default().max(ROWS_KEPT) }
@@ -47,8 +48,8 @@ impl Checks {
         }
     }
 
-    /// Refuses a file whose lack of a key may prove nothing. `unsettled` are the keys of the operation's
-    /// unknown outcomes.
+    /// Refuses a file if the absence of a key from it may prove nothing. `unsettled` are the keys of the
+    /// operation's unknown outcomes. `controls` are its finished executions in the period that the file covers.
     pub(super) fn before_freeing(
         &self,
         export: &Export,
@@ -65,6 +66,7 @@ impl Checks {
         }
     }
 
+    /// A message if the file does not show where it ends, and `--expect-keys` does not confirm its length.
     fn uncounted(&self, export: &Export) -> Option<String> {
         let sign = export.open_end.as_ref().filter(|_| self.expect_keys.is_none())?;
         Some(format!(
@@ -130,6 +132,8 @@ fn not_understood(export: &Export) -> Option<String> {
     export.lacks_column.then(|| "no column has a known key. Choose one with --column.".to_owned())
 }
 
+/// A message if the file is cut short, has no key of this operation, or lacks an execution that is known to
+/// have succeeded.
 fn incomplete(
     export: &Export,
     unsettled: &HashSet<KeyDigest>,
@@ -138,8 +142,8 @@ fn incomplete(
     if let Some(sign) = &export.truncation {
         return Some(format!("it looks cut short: {sign}. Export again, with all pages."));
     }
-    let mut own = unsettled.iter().chain(controls.iter().map(|control| &control.key));
-    if !own.any(|key| export.found.contains(key)) {
+    let mut operation_keys = unsettled.iter().chain(controls.iter().map(|control| &control.key));
+    if !operation_keys.any(|key| export.found.contains(key)) {
         return Some(
             "none of its keys belongs to a record of this operation. Check that you chose the \
              right file and the right column. CSV is the safest format."

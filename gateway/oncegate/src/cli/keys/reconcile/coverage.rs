@@ -1,7 +1,8 @@
-//! Decides which kinds of request a file is known to cover. It does no I/O.
+//! Decides which kinds of request a file of executed keys is known to cover. It does no I/O.
 //!
-//! One route may take orders and refunds, and an export of orders lacks every refund. So the file must show a
-//! request of the same kind, or the operator must name the kind.
+//! A *kind* is a method and a path without its ids, such as `POST /orders/{id}/refund`. One route may take orders
+//! and refunds, and an export of orders lacks every refund, also those that ran. So a key is freed only if the
+//! file has a request of the same kind, or the operator names the kind with `--covers`.
 
 use std::collections::{HashMap, HashSet};
 
@@ -13,12 +14,13 @@ use super::records::{KindDigest, Record, kind_digest};
 /// The value of `--covers` for every request.
 const ALL: &str = "all";
 
-/// The default is that of an operation with one kind of request.
+/// The kinds of request that a file covers. The default value suits an operation with only one kind.
 #[derive(Default)]
 pub(super) struct Coverage<'a> {
     /// The values of `--covers`. If there are any, only they count.
     named: &'a [String],
     named_digests: HashSet<KindDigest>,
+    /// The kinds of which the file has at least one key.
     in_file: HashSet<KindDigest>,
     has_several_kinds: bool,
 }
@@ -40,14 +42,15 @@ pub(super) fn parse_kind(text: &str) -> Result<String, &'static str> {
 }
 
 impl<'a> Coverage<'a> {
-    /// `in_file` has key and kind of each record of the operation whose key the file has.
+    /// `in_file` yields the key and the kind of each record of the operation whose key is in the file.
     pub(super) fn new(
         namespace: &str,
         has_several_kinds: bool,
         named: &'a [String],
         in_file: impl Iterator<Item = (KeyDigest, Option<KindDigest>)>,
     ) -> Self {
-        // If an order and a refund share a key, its row does not show which of them it stands for.
+        // If an order and a refund share a key, its row does not show which of them it stands for. The kind of such
+        // a key becomes `None`.
         let mut kinds = HashMap::new();
         for (key, kind) in in_file {
             kinds.entry(key).or_insert(kind).take_if(|first| Some(*first) != kind);
@@ -82,8 +85,12 @@ impl<'a> Coverage<'a> {
     }
 }
 
-/// `*` stands for any one segment. `{id}` does not, or `POST /orders/{id}` would cover `POST /orders/import`.
+/// Whether `kind` matches `named`, a value of `--covers`. `*` stands for any one segment. `{id}` does not, or
+/// `POST /orders/{id}` would cover `POST /orders/import`.
 fn fits(named: &str, kind: &str) -> bool {
     named.split('/').count() == kind.split('/').count()
-        && named.split('/').zip(kind.split('/')).all(|(named, own)| named == "*" || named == own)
+        && named
+            .split('/')
+            .zip(kind.split('/'))
+            .all(|(named, segment)| named == "*" || named == segment)
 }

@@ -1,7 +1,10 @@
 //! Decides what a file of executed keys proves about each unknown outcome. It does no I/O.
 //!
-//! A key in the file proves an execution only if no other execution has that key. A key that is not in
-//! the file proves the opposite only as far as `evidence::free` says. All records of one execution get the same decision.
+//! A key in the file proves that the request ran only if no other execution has that key. A key that is not in
+//! the file proves that it never ran only under the conditions that `evidence::free` in `oncegate_core` checks.
+//!
+//! One execution can have several records, for example while a route stores under its old and its new key
+//! settings. They all get the same decision.
 
 use std::collections::{HashMap, HashSet};
 
@@ -12,19 +15,20 @@ use oncegate_server::KeyDigest;
 use super::coverage::Coverage;
 use super::records::{Range, Record};
 
+/// All inputs of the plan: the gateway's records, the content of the file, and the operator's options.
 pub(super) struct Evidence<'a> {
     pub(super) unknown: &'a [Record],
     /// Records in any state that have the key of an unknown one.
     pub(super) same_key: &'a [Record],
     /// The keys in the file's column of keys.
     pub(super) in_file: &'a HashSet<KeyDigest>,
-    /// The keys that are anywhere in its text.
+    /// The keys of unknown outcomes that appear anywhere in the file, even outside that column.
     pub(super) in_text: &'a HashMap<KeyDigest, String>,
-    /// The only operation whose records are settled.
+    /// If set, only the records of this operation are resolved.
     pub(super) operation: Option<&'a str>,
     /// Whether the file has keys of `operation` only.
     pub(super) is_single_operation: bool,
-    /// With it, keys that are not in the file are freed.
+    /// The period for which the file is complete. Without it, no key is freed.
     pub(super) range: Option<&'a Range>,
     pub(super) coverage: &'a Coverage<'a>,
 }
@@ -36,7 +40,7 @@ pub(super) enum Action {
     Leave(Why),
 }
 
-/// Why a record stays unknown.
+/// Why a record stays unknown. `explain` in `report.rs` has the meaning of each reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Why {
     NotInFile,
@@ -63,10 +67,11 @@ impl<'a> Plan<'a> {
     pub(super) fn of(evidence: &Evidence<'a>) -> Self {
         let mut executions: HashMap<&str, Vec<&Record>> = HashMap::new();
         let mut by_key: HashMap<KeyDigest, Vec<&Record>> = HashMap::new();
-        // Unreadable records have no owner, so each stands alone.
+        // A record without a fence is unreadable, so its execution is not known.
         for record in evidence.unknown.iter().filter(|record| record.fence.is_some()) {
             executions.entry(&record.execution).or_default().push(record);
         }
+        // The executions of which some record is running or has ended.
         let mut partly_known = HashSet::new();
         for record in evidence.unknown.iter().chain(evidence.same_key) {
             if record.outcome != Progress::Unknown {
@@ -107,7 +112,8 @@ impl<'a> Plan<'a> {
     }
 }
 
-/// Whether the records with one key belong to several executions.
+/// `records` all have one key. Returns a reason if they belong to different requests, because the key's row in
+/// the file then does not show which of them ran.
 fn sharing_of(records: &[&Record]) -> Option<Why> {
     let first = records.first()?;
     // A retry that has taken a record over is another execution of the same request.
@@ -130,7 +136,8 @@ fn decide(
     if evidence.operation.is_some() && records.iter().any(is_other) {
         return Action::Leave(Why::OtherOperation);
     }
-    // All labels of an execution are equal. A record lacks its own if the store had lost it.
+    // The key's digest comes from a record's label, which is the same in all records of an execution. A record
+    // that the store had lost has no label, so take the digest from any record that has one.
     let Some(key) = records.iter().find_map(|record| record.key_digest) else {
         return Action::Leave(Why::NoLabel);
     };

@@ -1,4 +1,8 @@
-//! Reads the gateway's records, with the digests of their keys, from `/keys/labels`.
+//! Reads the gateway's records for `keys reconcile`, from the admin API's `/keys/labels`.
+//!
+//! A record's *label* has digests of its key and of its kind of request (method and path without ids). The first
+//! scan finds the unknown outcomes (`Unknowns`). The second reads records in any state (`Others`), to find keys
+//! that several requests share, and to test whether the operator's file of executed keys is complete.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
@@ -61,7 +65,7 @@ impl Record {
     }
 }
 
-/// The executions for which the operator says that the file is complete.
+/// The operation and the period for which the operator says that the file has every executed key.
 #[derive(Clone, Debug)]
 pub(super) struct Range {
     pub(super) operation: String,
@@ -79,8 +83,8 @@ impl Range {
         self.given_after.unwrap_or_else(|| self.rules.export_after())
     }
 
-    /// Why the file's lack of `key` does not free this record. The gateway asks the same function again
-    /// before it frees one.
+    /// Why this record may not be freed although `key` is not in the file, or `None` if it may. The gateway calls
+    /// `evidence::free` again before it frees a record.
     pub(super) fn doubt(
         &self,
         record: &Record,
@@ -94,7 +98,7 @@ impl Range {
             fence: record.fence.map(Fence),
             reserved_at: timestamp(record.reserved_at),
             end: match record.reason.as_deref().and_then(UnknownReason::parse) {
-                // A reason of a later release gets the longer wait.
+                // An unknown reason, from a later release, counts as an ended lease, which needs the longer wait.
                 Some(UnknownReason::LeaseOver) | None => End::LeaseOver(timestamp(record.since)),
                 Some(_) => End::HungUp(timestamp(record.since)),
             },
@@ -122,7 +126,8 @@ impl Range {
             && (self.since..=self.until).contains(&record.reserved_at)
     }
 
-    /// Whether the upstream had finished with a request that has ended when the file's time ends.
+    /// Whether this finished request ended at least `after` before `until`, so that the upstream was done with it
+    /// within the period.
     fn has_end_of(&self, record: &Record) -> bool {
         record.since.checked_add(self.after()).is_some_and(|end| end <= self.until)
     }
@@ -156,7 +161,8 @@ impl Unknowns {
         let request = labels_request(LabelsFilter::Unknown, None, operation);
         scan(admin, request, "reading unknown outcomes", |mut page| {
             let listed = take_records(&mut page)?;
-            // A scan may list a record twice. The gateway's clock may call it running, unlike the store's.
+            // A scan may list a record twice, hence the map. It may also list one whose lease is over by the
+            // store's clock, but which is still running by the gateway's clock.
             let unknown = listed.into_iter().filter(|record| record.outcome == Progress::Unknown);
             records.extend(unknown.map(|record| (record.identity.clone(), record)));
             let rules = Rules {
@@ -189,23 +195,24 @@ impl Unknowns {
 
     /// The key digests of this operation, or of all.
     pub(super) fn keys(&self, operation: Option<&str>) -> impl Iterator<Item = KeyDigest> {
-        let is_chosen =
+        let is_of_operation =
             move |record: &&Record| operation.is_none() || record.operation.as_deref() == operation;
-        self.records.iter().filter(is_chosen).filter_map(|record| record.key_digest)
+        self.records.iter().filter(is_of_operation).filter_map(|record| record.key_digest)
     }
 }
 
-/// An execution in the range that has ended. It shows whether the file is what the operator believes.
+/// A finished execution that began in the range. It serves as a control sample: its outcome is known, so it
+/// tests whether the file is the right one, and complete.
 pub(super) struct Control {
     pub(super) identity: String,
     pub(super) key: KeyDigest,
     pub(super) kind: Option<KindDigest>,
     pub(super) began: SystemTime,
-    /// If so, a complete file has its key.
+    /// Whether it succeeded within the range, and the upstream got its key. A complete file then has that key.
     pub(super) has_succeeded: bool,
 }
 
-/// The keys of all records, of any operation, time and state. They explain the rows of a file.
+/// The keys of all records, of any operation, time and state. A row of the file with another key is unexplained.
 #[derive(Default)]
 pub(super) struct KnownKeys {
     /// Each key with a hash of its execution.
@@ -213,12 +220,14 @@ pub(super) struct KnownKeys {
 }
 
 impl KnownKeys {
-    /// Must follow the last record. A scan may list one twice, and an execution may have several.
+    /// Call this after the last record was added, and before `executions`. It also removes duplicates: a scan may
+    /// list a record twice, and an execution may have several records.
     pub(super) fn sort(&mut self) {
         self.pairs.sort_unstable();
         self.pairs.dedup();
     }
 
+    /// How many executions have used this key.
     pub(super) fn executions(&self, key: &KeyDigest) -> u32 {
         let first = self.pairs.partition_point(|(other, _)| other < key);
         let end = self.pairs.partition_point(|(other, _)| other <= key);
@@ -229,10 +238,10 @@ impl KnownKeys {
 /// What the rest of the store says about the unknown outcomes.
 #[derive(Default)]
 pub(super) struct Others {
-    /// All records with one of the keys, in any state.
+    /// All records, in any state, that have one of the keys that were passed to `read`.
     pub(super) same_key: Vec<Record>,
     pub(super) controls: Vec<Control>,
-    /// Read only to free keys.
+    /// Filled only if keys are to be freed, that is, with a range.
     pub(super) known: KnownKeys,
     /// Key and kind of each record of the range's operation.
     pub(super) kinds: Vec<(KeyDigest, Option<KindDigest>)>,
@@ -241,7 +250,8 @@ pub(super) struct Others {
 }
 
 impl Others {
-    /// How many records without a label are of the operation of one of these records, or may be.
+    /// Counts the records without a label that belong to the operation of one of `records`, or to no known
+    /// operation. Their keys are not known, so any of them may share a key with one of `records`.
     pub(super) fn unlabelled_beside<'a>(&self, records: impl Iterator<Item = &'a Record>) -> u64 {
         let operations: HashSet<&str> = records
             .flat_map(|record| [record.operation.as_deref().unwrap_or(NO_OPERATION), NO_OPERATION])
@@ -255,7 +265,7 @@ impl Others {
         keys: &HashSet<KeyDigest>,
         range: Option<&Range>,
     ) -> Result<Self, Failure> {
-        // With more digests, the gateway sends all records too, and they are filtered here.
+        // If there are too many digests for one request, ask for all records, and filter them here.
         let digests = (range.is_none() && keys.len() <= KEY_DIGESTS_MAX)
             .then(|| keys.iter().map(|digest| hex(digest)).collect::<Vec<_>>());
         let operation = range.map(|range| range.operation.as_str());
@@ -317,7 +327,7 @@ fn take_records(page: &mut LabelsPage) -> anyhow::Result<Vec<Record>> {
     let mut records =
         page.records.drain(..).map(parse_record).collect::<anyhow::Result<Vec<_>>>()?;
     if page.several_kinds == Some(true) {
-        // A record of 0.4.0 has no such digest, but may have its path.
+        // A record of 0.4.0 has no digest of its kind. Compute it from the method and path, if those were kept.
         for record in records.iter_mut().filter(|record| record.kind_digest.is_none()) {
             record.kind_digest = record.kind().map(|kind| kind_digest(&page.namespace, &kind));
         }

@@ -1,4 +1,5 @@
-//! Prints what a reconciliation would do or has done, what is left, and how to settle that.
+//! Prints the result of `keys reconcile`, as text or JSON: which unknown outcomes it has resolved (or would
+//! resolve, without `--apply`), which are left and why, and how the operator can resolve those.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io::{BufWriter, Write};
@@ -22,20 +23,20 @@ pub(super) struct Report<'a> {
     pub(super) file: &'a str,
     pub(super) export: &'a Export,
     pub(super) has_unknown: bool,
-    /// Whether its rows were compared with all records. If not, none counts as unexplained.
+    /// Whether the file's rows were compared with all records. If not, no row counts as unexplained.
     pub(super) is_compared: bool,
     pub(super) range: Option<&'a Range>,
-    /// Whether the gateway tells kinds of request apart.
+    /// Whether the gateway reports each request's kind: its method and its path without ids.
     pub(super) knows_kinds: bool,
     pub(super) plan: &'a Plan<'a>,
-    /// The records that could not be compared with those that become completed.
+    /// How many records have no digest of their key, and so may share a key with one that becomes completed.
     pub(super) unlabelled: u64,
     /// `None` without `--apply`.
     pub(super) attempts: Option<&'a [Attempt]>,
     pub(super) lists_all: bool,
 }
 
-/// The records by what became of them. Each that is left has the name and the text of its reason.
+/// The records, grouped by result. `left` has the unresolved ones, by the name and the text of their reason.
 #[derive(Default)]
 struct Sorted<'a> {
     completed: Vec<&'a Record>,
@@ -205,7 +206,7 @@ impl Report<'_> {
     }
 }
 
-/// The risk of completing records beside this many without a label.
+/// The warning that the store has this many records without a label, that is, without a digest of their key.
 pub(super) fn unlabelled(records: u64) -> String {
     format!(
         "Records without a label, usually from an earlier release: {records}. Their keys cannot \
