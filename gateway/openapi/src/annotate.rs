@@ -1,5 +1,8 @@
-//! Decides what is added to a document. Nothing is removed or replaced, and an unguarded operation
-//! means the same as before, also if it shares a response or a path item with a guarded one.
+//! Adds the gateway's headers and *refusals* (its own error responses) to the guarded operations of an OpenAPI
+//! document.
+//!
+//! This file decides what to add, and `rewrite` inserts it into the text. Nothing is removed or replaced. An
+//! unguarded operation means the same as before, also if it shares a response or a path item with a guarded one.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -30,7 +33,7 @@ pub struct Annotated {
     pub warnings: Vec<String>,
 }
 
-/// Adds to each operation what `protection_of` returns for it. On its own result it adds nothing.
+/// Adds to each operation what `protection_of` returns for it. A second run on the result adds nothing.
 pub fn annotate<'p>(
     document: &Document,
     protection_of: impl Fn(&Operation) -> Option<&'p Protection>,
@@ -38,17 +41,17 @@ pub fn annotate<'p>(
     let (additions, annotated) = plan(document, &protection_of)?;
     let text = rewrite::apply(&document.tree, additions)?;
     // YAML has many layouts. Read the result again, so that a wrong insertion is never printed.
-    let again = Document::parse(text, document.tree.syntax, document.server.as_deref());
-    let is_complete = |again: &Document| {
+    let reparsed = Document::parse(text, document.tree.syntax, document.server.as_deref());
+    let is_complete = |reparsed: &Document| {
         let nothing = Value::Map(IndexMap::new());
         let old = &document.tree;
-        let new = &again.tree;
+        let new = &reparsed.tree;
         (old.syntax == Syntax::Json || new.root().node.includes(old.root().node))
-            && again.operations.len() == document.operations.len()
-            && plan(again, &protection_of).is_ok_and(|(missing, _)| missing == nothing)
+            && reparsed.operations.len() == document.operations.len()
+            && plan(reparsed, &protection_of).is_ok_and(|(missing, _)| missing == nothing)
     };
-    match again.ok().filter(is_complete) {
-        Some(again) => Ok(Annotated { text: again.tree.text, ..annotated }),
+    match reparsed.ok().filter(is_complete) {
+        Some(reparsed) => Ok(Annotated { text: reparsed.tree.text, ..annotated }),
         None => Err(SyntaxError {
             at: None,
             message: "has a layout into which the additions cannot be inserted: convert it to JSON"
@@ -57,6 +60,7 @@ pub fn annotate<'p>(
     }
 }
 
+/// Collects the additions, as one tree of values that begins at the document's root.
 struct Plan<'a> {
     root: Cursor<'a>,
     document: &'a Document,
@@ -84,6 +88,7 @@ fn plan<'p>(
             warnings: Vec::new(),
         },
     };
+    // Several paths may refer to one path item, and so share one operation object in the text.
     let mut by_location: IndexMap<&[String], Vec<&Operation>> = IndexMap::new();
     for operation in &document.operations {
         by_location.entry(&operation.location).or_default().push(operation);
@@ -102,6 +107,7 @@ fn plan<'p>(
             ));
             protection = None;
         }
+        // A route in shadow mode has no response headers. Its responses must stay unchanged too.
         if protection.is_none_or(|protection| protection.answer_headers.is_empty()) {
             for (_, response) in responses(&at)? {
                 plan.unguarded_responses.extend(response.map(|response| response.path));
@@ -121,7 +127,7 @@ fn plan<'p>(
     Ok((additions, result))
 }
 
-/// The responses of an operation by status, after `$ref`. `None` is outside the document.
+/// The responses of an operation by status, with `$ref` resolved. `None` is a response outside the document.
 fn responses<'a>(operation: &Cursor<'a>) -> Result<Vec<(String, Option<Cursor<'a>>)>, SyntaxError> {
     let Some(responses) = operation.get("responses")? else { return Ok(Vec::new()) };
     let members = responses.members()?;
@@ -212,8 +218,8 @@ impl<'a> Plan<'a> {
             let response =
                 match named(&format!("{}XX", first.status / 100)).or_else(|| named("DEFAULT")) {
                     None => self.components.response(first, &refusals)?,
-                    // A new status hides the range or the default, so it must describe the API's own
-                    // errors too.
+                    // A new `409` hides the document's `4XX` or `default` for that status. So it starts as a copy
+                    // of that response, and still describes the API's own errors.
                     Some((_, Some(general))) => {
                         let own = general.text_of("description")?.unwrap_or_default();
                         let description = format!("{own}\n\n{}", describe(&refusals));

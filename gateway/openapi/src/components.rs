@@ -1,5 +1,5 @@
-//! The headers, schemas and responses that are added below `components`, so that each operation
-//! needs only references to them.
+//! Builds the headers, schemas and responses that are added to the section `components` of an OpenAPI document.
+//! Each operation then needs only a `$ref` to them. A *refusal* is one of the gateway's own error responses.
 
 use indexmap::IndexMap;
 use oncegate_config::format::SyntaxError;
@@ -31,8 +31,8 @@ impl<'a> Components<'a> {
         self.added.into_iter().map(placed)
     }
 
-    /// A reference to a component with this value. If the name is taken by another value, it gets
-    /// a number.
+    /// Returns a `$ref` to a component with this value, and adds the component if it is missing. If another value
+    /// has the name, a number is appended, as in `OncegateRefusal_2`.
     fn reference(
         &mut self,
         section: &'static str,
@@ -42,6 +42,7 @@ impl<'a> Components<'a> {
         let stem: String = name.chars().filter(char::is_ascii_alphanumeric).collect();
         let mut key = (section, format!("{PREFIX}{stem}"));
         for number in 2_usize.. {
+            // `None` means that the name is free.
             let is_equal = match self.added.get(&key) {
                 Some(added) => Some(*added == value),
                 None => match self.tree.root().find(&["components", section, key.1.as_str()])? {
@@ -61,7 +62,7 @@ impl<'a> Components<'a> {
         Ok(Value::map([("$ref", Value::Text(format!("#/components/{section}/{}", key.1)))]))
     }
 
-    /// The member `headers` of a response, without those that it has already in any letter case.
+    /// The field `headers` of a response. It leaves out the headers in `present`, whatever their letter case.
     /// The result is empty if none is left.
     pub(crate) fn headers<'h>(
         &mut self,
@@ -82,7 +83,7 @@ impl<'a> Components<'a> {
         Ok(Value::map((!members.is_empty()).then_some(("headers", Value::Map(members)))))
     }
 
-    /// The member `content` of a response with this refusal's body.
+    /// The field `content` of a response with this refusal's body.
     pub(crate) fn content(&mut self, refusal: &Refusal) -> Result<Value, SyntaxError> {
         let schema = self.reference("schemas", "Refusal", schema(&sample(refusal)))?;
         Ok(schema.below(&["content", refusal.media_type.as_str(), "schema"]))
@@ -92,10 +93,10 @@ impl<'a> Components<'a> {
     pub(crate) fn response(
         &mut self,
         first: &Refusal,
-        all: &[&Refusal],
+        refusals: &[&Refusal],
     ) -> Result<Value, SyntaxError> {
-        let mut response = Value::map([("description", Value::Text(describe(all)))]);
-        response.merge(self.headers(all.iter().flat_map(|refusal| &refusal.headers), &[])?);
+        let mut response = Value::map([("description", Value::Text(describe(refusals)))]);
+        response.merge(self.headers(refusals.iter().flat_map(|refusal| &refusal.headers), &[])?);
         response.merge(self.content(first)?);
         let example = Value::from(&sample(first));
         response.merge(example.below(&["content", first.media_type.as_str(), "example"]));
@@ -118,7 +119,7 @@ fn sample(refusal: &Refusal) -> Json {
     serde_json::from_str(&refusal.body).unwrap_or_else(|_| refusal.body.as_str().into())
 }
 
-/// A schema with the types of the sample. It is valid in 3.0 and in 3.1.
+/// Infers a schema from a sample body. The schema is valid in OpenAPI 3.0 and 3.1.
 fn schema(sample: &Json) -> Value {
     let anything = || Value::Map(IndexMap::new());
     match sample {

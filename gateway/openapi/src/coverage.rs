@@ -1,4 +1,5 @@
-//! Compares the operations of a document with the routes of a policy.
+//! Compares the operations of an OpenAPI document with the routes of a policy: which route handles an operation,
+//! and which routes match no operation.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +9,7 @@ use oncegate_policy::values::normalise_host;
 
 use crate::document::{Document, Operation};
 
-/// Stands for any value of a parameter. It is `{}`, which routes do not have as text.
+/// Stands for any value of a path parameter. It is `{}`, percent-encoded, which no route has as a literal segment.
 const ANY_VALUE: &str = "%7B%7D";
 
 /// The route that takes the operation's requests, whatever the values of its parameters.
@@ -21,13 +22,13 @@ pub fn route_of<'a>(policy: &'a PolicySet, operation: &Operation) -> Option<&'a 
     if let Some(host) = &operation.host {
         return find(host);
     }
-    let general = find("");
-    if general.is_some_and(|route| route.guard.is_some()) {
-        return general;
+    let without_host = find("");
+    if without_host.is_some_and(|route| route.guard.is_some()) {
+        return without_host;
     }
     let hosts: BTreeSet<&str> =
         policy.routes.iter().filter_map(|route| route.matcher.host.as_deref()).collect();
-    hosts.into_iter().filter_map(find).find(|route| route.guard.is_some()).or(general)
+    hosts.into_iter().filter_map(find).find(|route| route.guard.is_some()).or(without_host)
 }
 
 fn sample_path(operation: &Operation) -> String {
@@ -45,6 +46,8 @@ pub fn unmatched_routes<'a>(policy: &'a PolicySet, document: &Document) -> Vec<&
     policy.routes.iter().map(|route| &**route).filter(|route| !is_used(&route.matcher)).collect()
 }
 
+/// Returns a test of whether a route's `match` accepts some request of the document. The operations are put into
+/// a `RouteIndex`, so that a route is not compared with each of them.
 pub(crate) fn matches_an_operation(document: &Document) -> impl Fn(&RouteMatch) -> bool {
     let as_route = |operation: &Operation| {
         let path = operation.pattern.clone().ok()?;

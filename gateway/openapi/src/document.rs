@@ -1,4 +1,4 @@
-//! Reads a document, checks its version, and lists its operations.
+//! Reads an OpenAPI document, checks its version, and lists its operations.
 
 use std::path::Path;
 
@@ -45,9 +45,10 @@ pub struct Operation {
     pub pattern: Result<PathPattern, String>,
     /// The host of its server, unless the URL is relative.
     pub(crate) host: Option<String>,
-    /// The names that lead to its object. Paths that refer to one path item have the same.
+    /// Where the operation is in the document, such as `["paths", "/pets", "post"]`. Paths that refer to one path
+    /// item have the same location.
     pub(crate) location: Vec<String>,
-    /// The same for its path item, and for those that this refers to.
+    /// The locations of its path item, and of each path item that a `$ref` leads to from there.
     pub(crate) items: Vec<Vec<String>>,
 }
 
@@ -67,8 +68,8 @@ impl std::fmt::Display for Operation {
 }
 
 impl Document {
-    /// Reads a file. Unless its name says which it is, it is JSON if it begins with `{`. `server` replaces
-    /// the document's `servers`.
+    /// Reads a file. Its extension decides between JSON and YAML. With another extension, it is JSON if it begins
+    /// with `{`. `server` replaces the document's `servers`.
     pub fn read(path: &Path, server: Option<&str>) -> Result<Self, SyntaxError> {
         let text = read_text(path, DOCUMENT_BYTES_MAX)?;
         let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
@@ -131,7 +132,8 @@ impl Listing<'_> {
         Ok(())
     }
 
-    /// A path item may have members beside its `$ref`. They win over those of the target.
+    /// Lists the operations of one path item. It may have fields beside its `$ref`, which override those of the
+    /// item that it refers to.
     fn read_item(
         &mut self,
         template: &str,
@@ -142,11 +144,11 @@ impl Listing<'_> {
         if item.resolve()?.is_none() {
             self.warn(item, "refers to another file or host, which is not read: its operations are left out. Bundle the document into one file");
         }
-        let mut own_server = None;
+        let mut item_server = None;
         for link in chain.iter().rev() {
-            own_server = self.server_of(link)?.or(own_server);
+            item_server = self.server_of(link)?.or(item_server);
         }
-        let mut seen = Vec::new();
+        let mut seen_methods = Vec::new();
         for link in &chain {
             for (method, operation) in link.members()? {
                 if !METHODS.contains(&method) {
@@ -157,10 +159,10 @@ impl Listing<'_> {
                     }
                     continue;
                 }
-                if seen.contains(&method) {
+                if seen_methods.contains(&method) {
                     continue;
                 }
-                seen.push(method);
+                seen_methods.push(method);
                 if self.operations.len() == OPERATIONS_MAX {
                     return Err(operation
                         .error(&format!("is over the limit of {OPERATIONS_MAX} operations")));
@@ -170,7 +172,7 @@ impl Listing<'_> {
                     continue;
                 }
                 let url = self.server_of(&operation)?;
-                let url = url.as_deref().or(own_server.as_deref()).unwrap_or(server);
+                let url = url.as_deref().or(item_server.as_deref()).unwrap_or(server);
                 let (host, base) = template::split_server(url);
                 let path = base + template;
                 self.operations.push(Operation {

@@ -1,5 +1,7 @@
-//! Parses JSON one level at a time. serde_json's raw values are slices of the text, so their
-//! addresses give the positions.
+//! Parses an OpenAPI document in JSON into nodes that know their position in the text.
+//!
+//! It parses one level at a time, when that level is first needed. serde_json's raw values are slices of the text,
+//! so their addresses give the positions.
 
 use std::fmt;
 use std::rc::Rc;
@@ -58,7 +60,7 @@ fn node(text: &str, raw: &RawValue) -> Rc<Node> {
     Rc::new(node)
 }
 
-/// Collects the members of an object in their order, with repeated names.
+/// Collects the fields of an object in their order. It keeps repeated names, so that the caller can refuse them.
 struct Members;
 
 impl<'de> Visitor<'de> for Members {

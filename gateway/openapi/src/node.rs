@@ -1,4 +1,6 @@
-//! The nodes of a parsed document, each with its place in the text.
+//! The nodes of a parsed OpenAPI document, in JSON or YAML. Each knows its position in the text, so that additions
+//! can be inserted there. As in YAML, a *flow* collection is written in brackets, and a *block* collection by
+//! indentation.
 
 use std::cell::OnceCell;
 use std::rc::Rc;
@@ -52,24 +54,24 @@ impl Node {
         self.alias_of.as_deref().unwrap_or(self)
     }
 
-    /// Whether this YAML node has all that `part` has, with the same values.
+    /// Whether this YAML node has all that `part` has, with the same values. It proves that an edit has only added.
     pub(crate) fn includes(&self, part: &Self) -> bool {
         use Content::{List, Map, Plain, Text};
         match (self.target().content.get(), part.target().content.get()) {
-            (Some(Plain(own) | Text(own)), Some(Plain(part) | Text(part))) => own == part,
-            (Some(List(own)), Some(List(part))) => {
-                own.len() >= part.len()
-                    && own.iter().zip(part).all(|(own, part)| own.includes(part))
+            (Some(Plain(whole) | Text(whole)), Some(Plain(part) | Text(part))) => whole == part,
+            (Some(List(whole)), Some(List(part))) => {
+                whole.len() >= part.len()
+                    && whole.iter().zip(part).all(|(whole, part)| whole.includes(part))
             }
-            (Some(Map(own)), Some(Map(part))) => part
-                .iter()
-                .all(|(name, part)| own.get(name).is_some_and(|own| own.node.includes(&part.node))),
+            (Some(Map(whole)), Some(Map(part))) => part.iter().all(|(name, part)| {
+                whole.get(name).is_some_and(|whole| whole.node.includes(&part.node))
+            }),
             _ => false,
         }
     }
 }
 
-/// How many values a scalar counts for. A long text counts for more, so that copies of it are
+/// How much a scalar counts towards `VALUES_MAX`. A long text counts for more, so that copies of it are
 /// limited too.
 pub(crate) fn weight(text: &str) -> usize {
     1 + text.len() / 64

@@ -1,15 +1,17 @@
-//! The parameters of an operation, and the idempotency key among them.
+//! Lists the parameters of an OpenAPI operation, and recognises by their names the headers that carry an
+//! idempotency key.
 
 use oncegate_config::format::SyntaxError;
 
 use crate::document::{Document, Operation};
 use crate::tree::Cursor;
 
-/// Key headers without `idempoten` in their name. `X-Request-Id` is none: it may serve several writes.
+/// Key headers without `idempoten` in their name. `X-Request-Id` is not one: several writes may share its value.
 const OTHER_KEY_HEADERS: [&str; 2] = ["paypal-request-id", "repeatability-request-id"];
-/// `Idempotency-Expires` has no key. Taken for one, it would make different requests duplicates.
+/// How the name of a key header ends. This excludes headers such as `Idempotency-Expires`. If that were mistaken
+/// for the key, different requests would count as duplicates.
 const KEY_ENDINGS: [&str; 5] = ["key", "token", "id", "idempotency", "idempotence"];
-/// A plugin is named after the header, so this is the limit of a name in a policy.
+/// The limit for a name in a policy. It applies because `init` names a plugin after the header.
 const NAME_BYTES_MAX: usize = 64;
 
 /// The headers in which the operation takes an idempotency key, by their names. Parameters that cannot be
@@ -23,7 +25,7 @@ pub fn key_headers(document: &Document, operation: &Operation) -> Vec<String> {
     of(&document.tree.root(), operation).unwrap_or_default().iter().filter_map(name).collect()
 }
 
-/// Those of its path items, and then its own.
+/// All parameters of an operation: first those of its path items, and then its own.
 pub(crate) fn of<'a>(
     root: &Cursor<'a>,
     operation: &Operation,

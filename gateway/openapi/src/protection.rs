@@ -1,12 +1,14 @@
-//! What the clients of a guarded route send and get. The command fills it in from the server and
-//! the plugins, which this crate does not know.
+//! Describes what the clients of a guarded route send and receive. It is the input from which `annotate` extends
+//! an OpenAPI document.
+//!
+//! The command `oncegate openapi` fills it in, because this crate does not depend on the server or the plugins.
 
 /// The additions for the operations of one route.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Protection {
     /// The key's header, and others that belong to it.
     pub request_headers: Vec<RequestHeader>,
-    /// The headers that the gateway adds to the API's answers.
+    /// The headers that the gateway adds to the API's responses.
     pub answer_headers: Vec<Header>,
     /// The gateway's own error responses. The first of each status is its example.
     pub refusals: Vec<Refusal>,

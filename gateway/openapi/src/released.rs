@@ -1,4 +1,7 @@
-//! The exported functions that take the released types of a policy. They convert them to the product's own.
+//! The public versions of the functions in `coverage`, which compare an OpenAPI document with a policy.
+//!
+//! They take the policy types that earlier releases have exported, so that library users keep a stable API. The
+//! gateway itself uses newer types, from `oncegate_policy::routes`.
 
 use oncegate_policy::{PolicySet, Route};
 
@@ -9,8 +12,8 @@ use crate::document::{Document, Operation};
 ///
 /// If the document names no host, a guarded route of any host counts.
 pub fn route_of<'a>(policy: &'a PolicySet, operation: &Operation) -> Option<&'a Route> {
-    let own = policy.into();
-    let found = coverage::route_of(&own, operation)?;
+    let converted = policy.into();
+    let found = coverage::route_of(&converted, operation)?;
     policy.routes.iter().map(|route| &**route).find(|route| route.matcher == found.matcher)
 }
 

@@ -1,4 +1,5 @@
-//! Inserts additions into the text of a document, in the layout of the text around them.
+//! Inserts additions into the text of an OpenAPI document, in the layout of the text around them. A collection is
+//! either in *flow* style (in brackets, as in JSON) or in YAML's *block* style (indented).
 //!
 //! A YAML alias is the only thing that is replaced. If something is added to an alias or to its
 //! anchor, the alias is written out, so that the addition appears in one place only.
@@ -22,7 +23,8 @@ struct Edits<'a> {
     newline: &'static str,
     /// One level of indentation in JSON.
     unit: &'a str,
-    /// At one offset, an inner collection comes before an outer one.
+    /// Each edit is the bytes to replace (none for an insertion) and the new text. If two have the same offset,
+    /// that of the inner collection comes first.
     list: Vec<(Range<usize>, String)>,
     /// The nodes that get an addition, at any depth.
     changed: HashSet<*const Node>,
@@ -75,10 +77,14 @@ impl Edits<'_> {
                 for (name, value) in members {
                     match at.get(&name)? {
                         None => drop(new.insert(name, value)),
-                        Some(child) if present.get(&name).is_some_and(|one| one.is_merged) => {
-                            let mut own = self.tree.copy(child.node)?;
-                            own.merge(value);
-                            new.insert(name, own);
+                        Some(child)
+                            if present.get(&name).is_some_and(|member| member.is_merged) =>
+                        {
+                            // The field is inherited through `<<`. Override it with an extended copy, so that its
+                            // source stays unchanged.
+                            let mut overriding = self.tree.copy(child.node)?;
+                            overriding.merge(value);
+                            new.insert(name, overriding);
                         }
                         Some(child) => self.merge(&child, value)?,
                     }
@@ -97,6 +103,7 @@ impl Edits<'_> {
         Ok(())
     }
 
+    /// The offset and the text that append `children` to a collection in brackets.
     fn after_flow(&self, node: &Node, children: &Value) -> (usize, String) {
         let text = self.tree.text.as_str();
         let (line, unit) = match child_indent(text, node) {
@@ -116,7 +123,8 @@ impl Edits<'_> {
         (node.content_end, out)
     }
 
-    /// New lines go after the last line of the collection. Comments below it stay with what follows.
+    /// The offset and the text that append `children` to a block collection. New lines go after its last line.
+    /// Comments below that line stay with what follows.
     fn after_block(&self, node: &Node, children: &Value) -> (usize, String) {
         let text = self.tree.text.as_str();
         let line_start = |offset: usize| text[..offset].rfind('\n').map_or(0, |at| at + 1);
@@ -128,7 +136,7 @@ impl Edits<'_> {
             true => last_line,
             false => line_end(node.content_end),
         };
-        // Items without a value have no token.
+        // An item without a value, such as a lone `-`, has no token, so `content_end` lies before it. Skip such lines.
         let end = if node.end == text.len() { node.end } else { line_start(node.end) };
         let mut next = offset;
         for line in text.get(offset..end).unwrap_or_default().split_inclusive('\n') {
@@ -137,7 +145,7 @@ impl Edits<'_> {
                 offset = next;
             }
         }
-        // Empty lines after the header `|+` are the value of that scalar.
+        // After the block scalar header `|+`, empty lines are part of the scalar's value, so insert below them.
         let before = text[..offset].trim_end();
         let header = &before[line_start(before.len())..];
         if header.contains('+') && header.contains(['|', '>']) {

@@ -1,9 +1,10 @@
-//! Turns the server URL and the path template of an operation into a host and a route's pattern.
+//! Turns the server URL and the path template of an OpenAPI operation, such as `/pets/{id}`, into the host and the
+//! path pattern of a route.
 
 use oncegate_policy::matching::{PathPattern, canonical};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
-/// What a client must encode before the gateway reads a path at all.
+/// The ASCII characters that must be percent-encoded in any path that the gateway accepts.
 const ENCODED: &AsciiSet = &CONTROLS.add(b' ');
 
 /// Splits a server's URL into its host and its base path, which has no final slash.
@@ -28,7 +29,7 @@ pub(crate) fn pattern(template: &str) -> Result<PathPattern, String> {
     let path = template.split(['?', '#']).next().unwrap_or_default();
     let mut names: Vec<String> = Vec::new();
     let mut text = String::new();
-    // One more than a pattern may have, so that its parser reports the limit.
+    // Take one segment more than a pattern may have, so that `PathPattern::parse` reports the limit.
     for segment in path.split('/').skip(1).take(oncegate_policy::matching::SEGMENTS_MAX + 1) {
         if segment.contains(['{', '}', '*']) {
             let name = parameter_name(segment, &names);

@@ -1,4 +1,4 @@
-//! A parsed document, and the cursor that looks up members and follows `$ref` in it.
+//! A parsed OpenAPI document (`Tree`), and a position in it (`Cursor`) from which to look up fields and follow `$ref`.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -28,7 +28,7 @@ pub(crate) struct Tree {
     pub(crate) syntax: Syntax,
     pub(crate) aliases: Vec<Rc<Node>>,
     root: Rc<Node>,
-    /// References can make a small document take long, so the visits are counted.
+    /// Counts the work of all lookups, up to `VALUES_MAX`. With references, even a small document can take long.
     visited: Cell<usize>,
 }
 
@@ -91,7 +91,8 @@ impl Tree {
                 Err(error_at(&self.text, node.start, rule))
             }
         };
-        // Other plain scalars of YAML are text, and need quotes between brackets.
+        // Only a simple word or number is copied without quotes. Any other plain scalar of YAML is text, and may
+        // need quotes inside brackets.
         let is_word = |text: &str| {
             text != "-"
                 && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.+~-".contains(&byte))
@@ -115,7 +116,7 @@ impl Tree {
 }
 
 impl<'a> Cursor<'a> {
-    /// An error at this place. `rule` ends a sentence that begins with the field.
+    /// An error at this place. Its message is the field's path followed by `rule`, such as "must be a list".
     pub(crate) fn error(&self, rule: &str) -> SyntaxError {
         let field = match self.path.is_empty() {
             true => "the document".to_owned(),
@@ -127,6 +128,7 @@ impl<'a> Cursor<'a> {
 
     fn child(&self, name: &str, node: &'a Node) -> Result<Self, SyntaxError> {
         let path: Vec<String> = self.path.iter().cloned().chain([name.to_owned()]).collect();
+        // The path was copied, so a long path counts as more work.
         self.tree.visit(node, 1 + path.iter().map(String::len).sum::<usize>() / 256)?;
         Ok(Self { tree: self.tree, node, path })
     }

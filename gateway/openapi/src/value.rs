@@ -1,4 +1,4 @@
-//! Values that are added to a document, and their text in JSON and YAML.
+//! The values that are added to an OpenAPI document, and how they are written as JSON or YAML.
 
 use indexmap::IndexMap;
 use indexmap::map::Entry;
@@ -42,7 +42,7 @@ impl Value {
         Self::Map(members.into_iter().map(|(name, value)| (name.into(), value)).collect())
     }
 
-    /// The value as the only member at this path.
+    /// Wraps the value in one map for each name of `path`. With `["a", "b"]`, the result is `{a: {b: VALUE}}`.
     pub(crate) fn below(self, path: &[impl AsRef<str>]) -> Self {
         path.iter().rfold(self, |value, name| Self::map([(name.as_ref(), value)]))
     }

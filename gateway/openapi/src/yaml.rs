@@ -1,4 +1,4 @@
-//! Builds the tree from the events of the YAML parser.
+//! Parses an OpenAPI document in YAML into nodes that know their position, from the events of the YAML parser.
 //!
 //! An alias is a pointer, and is not expanded. The size and depth that it would have are counted, so
 //! that a small document cannot stand for a huge one.
@@ -24,6 +24,7 @@ struct Measured {
 struct Open {
     start: usize,
     is_flow: bool,
+    /// The parser's id of its anchor, or 0 if it has none.
     anchor: usize,
     /// For a mapping: keys and values in turn.
     children: Vec<Measured>,
@@ -35,6 +36,7 @@ struct Builder<'a> {
     open: Vec<Open>,
     anchors: HashMap<usize, Measured>,
     aliases: Vec<Rc<Node>>,
+    /// How many values the aliases so far would expand to.
     expanded: usize,
     root: Option<Rc<Node>>,
 }
@@ -129,6 +131,7 @@ impl Builder<'_> {
         self.add(Measured { node: Rc::new(node), size, height }, anchor)
     }
 
+    /// Builds a mapping from alternating keys and values. Its own fields override those that `<<` merges in.
     fn members(&self, nodes: &[Rc<Node>]) -> Result<IndexMap<String, Member>, SyntaxError> {
         let mut members = IndexMap::with_capacity(nodes.len() / 2);
         let mut merged: Vec<&Rc<Node>> = Vec::new();
@@ -163,6 +166,7 @@ impl Builder<'_> {
         Ok(members)
     }
 
+    /// Adds a finished node to the innermost open collection, or makes it the root. An `anchor` of 0 means none.
     fn add(&mut self, measured: Measured, anchor: usize) -> Result<(), SyntaxError> {
         if anchor != 0 {
             self.anchors.insert(anchor, measured.clone());
