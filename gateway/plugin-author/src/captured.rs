@@ -1,4 +1,4 @@
-//! Captured requests: files that hold one HTTP/1.1 message.
+//! Reads a captured request: a file with one raw HTTP/1.1 request, as it would be sent over a connection.
 
 use std::path::Path;
 

@@ -1,4 +1,7 @@
-//! Reads and loads the component that a command names.
+//! Reads and loads the plugin that an `oncegate plugin` command names. A *component* is a plugin's WebAssembly file.
+//!
+//! Its configuration, limits and secrets come from the options, or else from a policy, so that it runs as it would
+//! in a gateway. There are two compilers: Winch compiles quickly, and Cranelift, which the gateway uses, optimises.
 
 pub(crate) mod cache;
 pub(crate) mod policy;
@@ -65,7 +68,7 @@ pub(crate) struct LoadArgs {
 pub(crate) enum Purpose {
     /// For a few calls: compiled quickly, with Winch where possible.
     Run,
-    /// With the gateway's compiler, but without a snapshot.
+    /// With the gateway's compiler, but without taking a snapshot of the configured plugin.
     Compare,
     /// Exactly as the gateway loads it.
     Serve,
@@ -138,7 +141,8 @@ impl Loader {
         name: &str,
     ) -> Result<Arc<Plugin>, Failure> {
         let section = policy.loaded.policy.plugins.get(name).context("it is not defined")?;
-        let is_own = policy.sections_of(&self.source.name).iter().any(|own| own.name == name);
+        let has_same_component =
+            policy.sections_of(&self.source.name).iter().any(|candidate| candidate.name == name);
         let component = match &section.component {
             Component::Builtin(name) => format!("builtin:{name}"),
             Component::File(path) => path.display().to_string(),
@@ -146,7 +150,11 @@ impl Loader {
         };
         let source = PluginSource {
             name: name.to_owned(),
-            bytes: if is_own { self.source.bytes.clone() } else { read_component(&component)? },
+            bytes: if has_same_component {
+                self.source.bytes.clone()
+            } else {
+                read_component(&component)?
+            },
             config: section.config_json.clone(),
             wasi: if section.frozen_wasi { Wasi::Frozen } else { Wasi::None },
             ..self.source.clone()
@@ -179,7 +187,8 @@ impl LoadArgs {
         Ok(if is_empty { "{}".to_owned() } else { config })
     }
 
-    /// Like [`LoadArgs::loader`], with the settings of the first of `versions` that the policy uses.
+    /// Like [`LoadArgs::loader`], with the settings of the first of `versions` that the policy uses. `plugin compare`
+    /// passes two components here, of which the policy usually names only one.
     pub(crate) fn loader_for(
         &self,
         component: &str,
@@ -251,8 +260,8 @@ impl LoadArgs {
 
     /// The plugin's section in the policy. Warns if that leaves its configuration in doubt.
     fn section<'a>(&self, policy: &'a PluginPolicy, versions: &[&str]) -> Option<&'a PluginSpec> {
-        let mut all = versions.iter().map(|version| policy.sections_of(version));
-        let sections = all.find(|sections| !sections.is_empty()).unwrap_or_default();
+        let mut by_version = versions.iter().map(|version| policy.sections_of(version));
+        let sections = by_version.find(|sections| !sections.is_empty()).unwrap_or_default();
         let path = policy.path.display();
         let component = versions.join(" or ");
         match &sections[..] {

@@ -1,4 +1,6 @@
-//! A plugin's directory, and running the commands of its README.
+//! A plugin project, as `oncegate plugin new` creates it. Runs the commands that install its packages and build it.
+//!
+//! The commands are not built into `oncegate`. They are taken from the project's README: see `build_steps`.
 
 pub(crate) mod build_steps;
 pub(crate) mod builds;
@@ -24,7 +26,7 @@ use crate::project::build_steps::BuildSteps;
 /// removes a package.
 const PACKAGE_LISTS: [&str; 4] =
     ["package.json", "package-lock.json", "requirements.txt", "node_modules/.package-lock.json"];
-/// The mark of an installation is kept with the packages, so that it is deleted with them.
+/// Files that hold the digest of the last installation. They lie beside the packages, to be deleted with them.
 const MARKS: [&str; 2] = ["node_modules/.oncegate-installed", ".venv/.oncegate-installed"];
 
 /// The build commands of a new project write the component to the file in this variable.
@@ -38,7 +40,7 @@ pub(crate) struct Project {
     directory: PathBuf,
     readme: String,
     steps: BuildSteps,
-    /// The digest of the setup that last succeeded.
+    /// The digest of the last installation, if no file of `MARKS` could be written.
     installed: Option<Vec<u8>>,
 }
 
@@ -90,13 +92,15 @@ impl Project {
         Ok(())
     }
 
-    /// A new project writes its component to `output`. An older one writes [`Self::component`].
+    /// Runs the build commands. A project from a current template writes its component to `output`. One from an older
+    /// template writes to [`Self::component`].
     pub(crate) async fn build(&self, output: &Path) -> Result<(), Failure> {
         let mut shell = self.shell(&self.steps.build);
         shell.env(OUTPUT_VARIABLE, std::path::absolute(output)?);
         self.run("building", shell).await
     }
 
+    /// A digest of the setup commands and the package lists. If it changes, the packages are installed again.
     fn setup_digest(&self) -> Vec<u8> {
         let mut digest = Sha256::new_with_prefix(&self.steps.prepare);
         for name in PACKAGE_LISTS {
@@ -105,7 +109,7 @@ impl Project {
         digest.finalize().to_vec()
     }
 
-    /// Without a leading `./`, because messages show it.
+    /// The path of a file of the project. It has no leading `./`, because messages show it.
     fn file(&self, name: &str) -> PathBuf {
         self.directory.strip_prefix(".").unwrap_or(&self.directory).join(name)
     }
@@ -141,8 +145,9 @@ impl Project {
     }
 }
 
-/// The commands of the README call `oncegate`, which may not be installed yet, or have another name. So this
-/// program gets that name in the empty `directory`. Its own directory comes last, because it may hold old compilers.
+/// The `PATH` for the commands of the README. They call `oncegate`, but this binary may not be installed yet, or have
+/// another name. So a link named `oncegate` is created in the empty `directory`, which comes first. The binary's own
+/// directory comes last, because it may hold old compilers.
 fn path_with_this_program(directory: &Path) -> anyhow::Result<OsString> {
     let program = env::current_exe().context("the path of this binary is unknown")?;
     symlink(&program, directory.join("oncegate"))

@@ -1,5 +1,7 @@
-//! The files of `plugins/templates`, and of `plugins/bindings` for languages whose own tools do not make
-//! bindings: what `oncegate plugin new` writes.
+//! The files that `oncegate plugin new` writes for each language, embedded in the binary.
+//!
+//! They come from `plugins/templates`. A language whose own tools do not generate bindings for the plugin interface
+//! also gets those of `plugins/bindings`.
 
 pub(crate) mod interface;
 pub(crate) mod names;
@@ -25,19 +27,20 @@ pub(crate) enum Language {
     AssemblyScript,
 }
 
-/// Name and content.
+/// The name and the content of each file.
 type Files = &'static [(&'static str, &'static [u8])];
 
 /// What a new plugin is made of.
 pub(crate) struct Template {
     /// The files that are the same in every language.
     pub(crate) common: Files,
+    /// The files of this language.
     pub(crate) own: Files,
     /// Generated bindings and shared code, each with its directory in the project.
     pub(crate) libraries: Vec<(&'static str, Files)>,
 }
 
-/// Name and content of files in one folder of `plugins/templates` or `plugins/bindings`.
+/// Embeds files from one directory of `plugins/templates` or `plugins/bindings`, as `Files`.
 macro_rules! files {
     ($kind:literal, $folder:literal: $($name:literal),+) => {
         &[$((
@@ -75,7 +78,7 @@ macro_rules! go {
 const COMMON: Files = template!("common": ".gitignore", "policy.toml", "requests.jsonl");
 const COMMON_ANSWERS: Files = template!("answers": ".gitignore", "policy.toml", "requests.jsonl");
 
-/// TypeScript reads its types from the comments.
+/// TypeScript projects get the same files, and take the types from their comments.
 const JAVASCRIPT_SDK: Files = template!(
     "javascript/oncegate": "index.js", "request.js", "decision.js", "runtime.js", "build.js"
 );
@@ -93,7 +96,7 @@ impl Language {
         Template { common: COMMON, own: self.own(), libraries: self.libraries() }
     }
 
-    /// For a plugin that settles and probes, if the language has such a template.
+    /// For a plugin that interprets the upstream's responses and probes it, if the language has such a template.
     pub(crate) fn answers(self) -> Option<Template> {
         let (own, bindings): (Files, Files) = match self {
             Self::Go => (
@@ -168,7 +171,7 @@ impl Language {
 
     fn libraries(self) -> Vec<(&'static str, Files)> {
         match self {
-            // The C++ generator does not support a list of variants, which parts are.
+            // C++ uses the C bindings. Its own generator does not support a list of variants, such as a key's parts.
             Self::C | Self::Cpp | Self::Zig => {
                 vec![("gateway", bindings!("c": "plugin.c", "plugin.h", "plugin_component_type.o"))]
             }

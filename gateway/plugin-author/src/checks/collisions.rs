@@ -17,7 +17,7 @@ use serde_json::Value;
 use crate::checks::digests::Digests;
 use crate::samples::recorded::RecordedRequest;
 
-/// Values that are tried, of all requests together.
+/// The most body values that are tried, in all requests together.
 const VALUES_MAX: usize = 200;
 
 /// Marks the value to replace in a body. No sample contains it.
@@ -31,8 +31,11 @@ struct Pair {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mistake {
+    /// Numbers are read into a double, which loses digits.
     Rounded,
+    /// Only the low byte of each character is kept.
     Truncated,
+    /// Of a field that appears twice, only one value is used.
     Repeated,
 }
 
@@ -93,7 +96,7 @@ impl fmt::Display for Collision {
     }
 }
 
-/// A request with the headers and members that most orders have.
+/// The request that is checked if the author gives none. It has the headers and fields that most orders have.
 pub(crate) fn sample() -> RecordedRequest {
     let line =
         r#"[{"sku":"a-1","quantity":2,"price":5.25},{"sku":"b-2","quantity":1,"price":2.5}]"#;
@@ -136,8 +139,8 @@ pub(crate) async fn find(plugin: &Plugin, requests: &[RecordedRequest]) -> Colli
                 }
                 let digests =
                     digests_of(plugin, recorded.guard(), request, &body, &at, &pair.values);
-                let Some([one, other, third]) = digests.await else { continue };
-                is_significant |= one.differs_by_plugin(&third);
+                let Some([one, other, control]) = digests.await else { continue };
+                is_significant |= one.differs_by_plugin(&control);
                 let is_refused = one != other;
                 // A refusal is the right response to an ambiguous body.
                 if is_refused && pair.mistake == Mistake::Repeated {
@@ -147,7 +150,7 @@ pub(crate) async fn find(plugin: &Plugin, requests: &[RecordedRequest]) -> Colli
                     .collisions
                     .iter()
                     .all(|known| (known.mistake, known.is_refused) != (pair.mistake, is_refused));
-                if is_new && collide(&one, &other, &third) {
+                if is_new && collide(&one, &other, &control) {
                     let [one, other, _] = pair.values;
                     let at = at.clone();
                     let mistake = pair.mistake;
@@ -166,11 +169,11 @@ pub(crate) async fn find(plugin: &Plugin, requests: &[RecordedRequest]) -> Colli
 }
 
 /// Whether the plugin tells the control value apart, but not the two similar ones.
-fn collide(one: &Digests, other: &Digests, third: &Digests) -> bool {
-    if one.record != third.record {
+fn collide(one: &Digests, other: &Digests, control: &Digests) -> bool {
+    if one.record != control.record {
         return one.record == other.record;
     }
-    one.differs_by_plugin(third) && one == other
+    one.differs_by_plugin(control) && one == other
 }
 
 /// The digests of the request with each of these values at `at`. `None` if one gets no key.
@@ -185,16 +188,16 @@ async fn digests_of(
     let mut body = body.clone();
     *body.pointer_mut(at)? = PLACEHOLDER.into();
     let text = body.to_string();
-    let mut all = Vec::new();
+    let mut digests = Vec::new();
     for value in values {
         let body = text.replacen(&format!("\"{PLACEHOLDER}\""), value, 1).into();
         let request = Arc::new(Request { body, ..request.with_route(&request.route) });
-        all.push(Digests::of(plugin, guard, &request).await?);
+        digests.push(Digests::of(plugin, guard, &request).await?);
     }
-    all.try_into().ok()
+    digests.try_into().ok()
 }
 
-/// The replacements to try for a value: first similar values, then a duplicate member.
+/// The replacements to try for the value at the JSON pointer `at`: first similar values, then a repeated field.
 fn pairs(body: &Value, at: &str) -> Vec<Pair> {
     let pair = |mistake, values: [&str; 3]| Pair { values: values.map(str::to_owned), mistake };
     let Some(value) = body.pointer(at) else { return Vec::new() };
@@ -207,7 +210,7 @@ fn pairs(body: &Value, at: &str) -> Vec<Pair> {
             vec![pair(Mistake::Rounded, ["9007199254740993", "9007199254740992", "7"])]
         }
         Value::String(text) => {
-            // Both end in the byte 0x61.
+            // `š` is U+0161 and `a` is U+0061, so they are equal if only the low byte is kept.
             let values = ["š", "a", "b"].map(|end| Value::from(format!("{text}{end}")).to_string());
             vec![Pair { values, mistake: Mistake::Truncated }]
         }
@@ -216,8 +219,9 @@ fn pairs(body: &Value, at: &str) -> Vec<Pair> {
     let (parent, name) = at.rsplit_once('/').unwrap_or_default();
     if !pairs.is_empty() && body.pointer(parent).is_some_and(Value::is_object) {
         let name = Value::from(name.replace("~1", "/").replace("~0", "~"));
-        let third = pairs[0].values[2].clone();
-        let values = [format!("1,{name}:{value}"), format!("2,{name}:{value}"), third];
+        let control = pairs[0].values[2].clone();
+        // In place of the value, these give `"name":1,"name":VALUE` and `"name":2,"name":VALUE`.
+        let values = [format!("1,{name}:{value}"), format!("2,{name}:{value}"), control];
         pairs.push(Pair { values, mistake: Mistake::Repeated });
     }
     pairs

@@ -17,7 +17,8 @@ const REQUESTS_MAX: usize = 50;
 /// How many segments of a path are changed.
 const SEGMENTS_MAX: usize = 16;
 
-/// Bodies with content that no plugin knows: a JSON object, a JSON list, and a form, which is also text.
+/// Bodies with content that no plugin knows: a JSON object, a JSON list, and a form, which is also plain text. If
+/// they change the key, the plugin hashes the whole body, and its key is not constant.
 const OTHER_BODIES: [&str; 3] =
     [r#"{"oncegate-tried-field":1}"#, r#"["oncegate-tried-value"]"#, "oncegate-tried-field=1"];
 
@@ -64,7 +65,7 @@ fn emptied(value: &Value) -> Value {
     Value::Object(containers.map(|(name, member)| (name.clone(), emptied(member))).collect())
 }
 
-/// Whether the request has a key, and neither its path nor its whole body selects the record.
+/// Whether the request gets a key that stays the same when its path or its whole body is changed.
 async fn has_constant_key(plugin: &Plugin, request: Request) -> bool {
     let other_bodies = OTHER_BODIES
         .map(|body| Request { body: body.into(), ..request.with_route(&request.route) });

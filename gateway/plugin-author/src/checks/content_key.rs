@@ -1,7 +1,8 @@
-//! Finds out whether a plugin makes its key from the whole body.
+//! Finds out whether a plugin makes its key from the whole body, so that `plugin check` can warn of it.
 //!
-//! With receipts, the key of a user's plugin counts as an id, and stays used after the route's retention. A key from
-//! the whole body is rarely an id: a customer may send the same order again next week.
+//! That is risky on a route with *receipts*, where the upstream itself remembers each request that has run. There,
+//! the key of a user's plugin counts as an id, and stays used after the route's retention. A key from the whole body
+//! is rarely an id: a customer may send the same order again next week, and it would not run.
 
 use std::sync::Arc;
 
@@ -18,7 +19,8 @@ pub(crate) const WARNING: &str = "the key is made from the whole body. On a rout
     counts as an id: an identical request gets the first response for as long as the receipt exists, even \
     after the `retention`. If such a request must run again, use `builtin:fingerprint` on that route.";
 
-/// Also tries each request without its headers, because a plugin may use the body only if a header is missing.
+/// Whether the plugin makes the key of any of these requests from the whole body. Each request is also tried without
+/// its headers, because a plugin may use the body only if a header is missing.
 pub(crate) async fn is_made_by(plugin: &Plugin, requests: &[Arc<Request>]) -> bool {
     for request in requests.iter().take(REQUESTS_MAX) {
         let media_type =
@@ -36,6 +38,7 @@ pub(crate) async fn is_made_by(plugin: &Plugin, requests: &[Arc<Request>]) -> bo
     false
 }
 
+/// Whether the whole body is one of the parts from which the plugin asks the gateway to compute the key.
 async fn lists_the_body(plugin: &Plugin, request: &Arc<Request>) -> bool {
     let Ok(Decision::Track(tracking)) = plugin.derive(request).await else { return false };
     let KeySource::Derived(parts) = &tracking.key else { return false };

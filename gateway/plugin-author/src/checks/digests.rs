@@ -1,4 +1,5 @@
-//! The values by which the gateway tells a retry from another request.
+//! Runs a plugin on a request, and computes what the gateway would use to tell a retry from a different request:
+//! the values that select the record, and the fingerprint. The checks compare these for similar requests.
 
 use std::sync::Arc;
 
@@ -8,11 +9,11 @@ use oncegate_server::internal::{sample_caller, sample_fingerprint};
 
 use crate::results::evaluation::key_of;
 
-/// Two requests with equal digests are one operation.
+/// If two requests have equal digests, the gateway treats the second as a retry of the first.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Digests {
     pub(crate) record: RecordName,
-    /// The plugin's own, or else the route's.
+    /// The fingerprint that the plugin defines, or else the route's default fingerprint.
     pub(crate) fingerprint: [u8; 32],
     pub(crate) has_own_fingerprint: bool,
 }
@@ -21,13 +22,15 @@ pub(crate) struct Digests {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct RecordName {
     pub(crate) operation: String,
+    /// The caller according to the route's `scope`. `None` without a route.
     pub(crate) caller: Option<Vec<u8>>,
+    /// A digest of the parts with which the plugin narrows that scope.
     pub(crate) scope: [u8; 32],
     pub(crate) key: String,
 }
 
 impl Digests {
-    /// `None` if the request gets no key. Without a guard, the defaults of a route apply.
+    /// `None` if the request gets no key. `guard` has the route's idempotency settings. Without it, the defaults apply.
     pub(crate) async fn of(
         plugin: &Plugin,
         guard: Option<&Guard>,
@@ -45,7 +48,7 @@ impl Digests {
         Some(Self { record, fingerprint, has_own_fingerprint })
     }
 
-    /// Whether the plugin itself tells the two requests apart.
+    /// Whether the plugin itself tells the two requests apart, and not only the route's default fingerprint.
     pub(crate) fn differs_by_plugin(&self, other: &Self) -> bool {
         self.record != other.record || (self.has_own_fingerprint && self != other)
     }

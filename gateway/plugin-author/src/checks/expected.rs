@@ -1,4 +1,7 @@
-//! Compares a plugin's results with what the sample requests expect.
+//! Checks the field `expect` of each sample request against what the plugin has returned.
+//!
+//! A line can expect values, such as `"key":"SO-17"`. It can also expect to be a retry of another line (`same_as`),
+//! or a separate operation (`different_from`).
 
 use std::sync::Arc;
 
@@ -20,8 +23,9 @@ use crate::samples::recorded::RecordedRequest;
 enum Relation {
     Retry,
     Separate,
+    /// The same key with another fingerprint, which the gateway refuses.
     KeyReused,
-    /// With the reason, if there is a policy.
+    /// This request gets no key. The reason is known only if there is a policy.
     NoKey(Option<String>),
     OtherHasNoKey(Option<String>),
 }
@@ -67,6 +71,7 @@ pub(crate) async fn verify(
     }
 }
 
+/// One message for each expected value that `result` does not have.
 fn different_values(
     expected: &Expectation,
     recorded: &RecordedRequest,

@@ -1,4 +1,7 @@
-//! Finds the record that a gateway with the plugin's policy would choose for a sample request.
+//! Simulates how a gateway with the plugin's policy chooses the record for a sample request.
+//!
+//! The expectations `same_as` and `different_from` need this, because the record also depends on the route, its
+//! scope and its other plugins. Those plugins are loaded only when a sample needs them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,7 +49,8 @@ impl<'a> Gateway<'a> {
             has_host: recorded.has_host,
             scope: recorded.scope.as_deref(),
         };
-        // Start again after each plugin that was missing. It is then loaded or left out, so this ends.
+        // If a plugin is not loaded yet, load it and try again. Each round loads a plugin or leaves it out for
+        // good, so the loop ends.
         loop {
             let policy = SamplePolicy {
                 policy: &self.policy.loaded.policy,

@@ -1,8 +1,9 @@
 //! Finds out which changes of a request make no difference to a plugin.
 //!
-//! A *twin* is a request with exactly one change. If it has the key and the fingerprint of the original, it gets
-//! the original's response and does not run. The list of parts cannot show this, because a plugin may put the
-//! path or the body into a text of its own. So the plugin is asked about each twin.
+//! A *twin* is a copy of a sample request with exactly one change, such as another path. If it has the key and the
+//! fingerprint of the original, it gets the original's response and does not run. The list of request parts that a
+//! plugin returns for hashing cannot show this, because a plugin may put the path or the body into a text of its own.
+//! So the plugin is called with each twin.
 
 mod body;
 mod change;
@@ -34,7 +35,7 @@ pub(crate) const ADVICE: &str = "Leave `fingerprint` empty, so that the route co
 /// What the twins of some requests have shown.
 #[derive(Default)]
 pub(crate) struct Twins {
-    /// How many were tried. None is, unless a request gets a key.
+    /// How many twins were tried. It is 0 if no request gets a key.
     pub(crate) tried: usize,
     /// The changes that made no difference to at least one request.
     ignored: BTreeSet<Change>,
@@ -76,20 +77,23 @@ impl Twins {
         };
         let mut ignored = Vec::new();
         let mut has_significant = false;
-        let mut late = None;
+        let mut last_significant = None;
         for (change, pair) in body::twins(request) {
             self.tried += 1;
             match is_ignored(pair.clone()).await {
                 Some(true) => ignored.push(change),
-                Some(false) => (has_significant, late) = (true, Some(pair)),
+                Some(false) => (has_significant, last_significant) = (true, Some(pair)),
                 None => {}
             }
         }
+        // If no change of the body matters, report the whole body instead of each field.
         if !has_significant && !ignored.is_empty() {
             ignored = vec![Change::Body];
         }
-        // A change that counts in a short body must also count in a long one.
-        if let Some(pair) = late.filter(|pair| pair.original.len() <= body::PIECE_BYTES) {
+        // A change that matters in a short body must also matter after 64 KiB. This finds a plugin that reads only
+        // the first piece of a body.
+        if let Some(pair) = last_significant.filter(|pair| pair.original.len() <= body::PIECE_BYTES)
+        {
             self.tried += 1;
             if is_ignored(body::lengthened(request, &pair)).await == Some(true) {
                 ignored.push(Change::BodyAt(Position::AfterFirstPiece));
@@ -121,7 +125,7 @@ impl Twins {
         }
     }
 
-    /// What is ignored without a declaration, and what follows from it.
+    /// A warning if the plugin ignores a part of the request that its manifest does not list in `ignores`.
     pub(crate) fn problem(&self, manifest: &Manifest) -> Option<String> {
         let declared = manifest.attributes.iter().filter(|(name, _)| name == IGNORES);
         let declared: Vec<&str> =

@@ -1,4 +1,7 @@
-//! `oncegate plugin bench`: what a plugin costs on this machine.
+//! `oncegate plugin bench`: measures a plugin's load time, call time and memory on this machine.
+//!
+//! Calls are timed in two ways: each on a *fresh* instance, which is the gateway's default, and all on one *reused*
+//! instance.
 
 use std::io::Write;
 use std::path::PathBuf;

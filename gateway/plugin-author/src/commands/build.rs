@@ -94,7 +94,7 @@ impl Build {
     }
 }
 
-/// What the plugin has made of the sample requests.
+/// The plugin's results for the sample requests.
 struct SampleRun {
     /// The result for each request.
     results: Vec<Value>,
@@ -102,7 +102,7 @@ struct SampleRun {
     summary: String,
 }
 
-/// Prints each result that differs from `previous`, and updates that.
+/// Runs the plugin on each request, prints each result that differs from `previous`, and updates `previous`.
 async fn run_requests(
     loader: &Loader,
     plugin: &Plugin,
@@ -115,22 +115,22 @@ async fn run_requests(
     let mut changed = 0;
     let mut failed = 0;
     for recorded in requests {
-        let mut now = evaluate(plugin, recorded).await;
-        results.push(now.json.clone());
-        retention::cap(recorded.guard(), &mut now.json);
+        let mut evaluation = evaluate(plugin, recorded).await;
+        results.push(evaluation.json.clone());
+        retention::cap(recorded.guard(), &mut evaluation.json);
         if let Some(policy) = loader.policy.as_ref().filter(|_| recorded.guard().is_none()) {
             let policy = policy.path.display();
-            now.json["route"] = format!("none: {policy} does not guard this request").into();
+            evaluation.json["route"] = format!("none: {policy} does not guard this request").into();
         }
         let before = previous.get(&recorded.source);
-        changed += usize::from(before != Some(&now.json));
-        failed += usize::from(now.failed);
+        changed += usize::from(before != Some(&evaluation.json));
+        failed += usize::from(evaluation.failed);
         // A failure is shown until it is fixed.
-        let lines = differences(before.filter(|_| !now.failed), &now.json);
-        if !lines.is_empty() || !now.printed.is_empty() {
-            write!(out, "{}\n{}{lines}", recorded.name(), printed::indented(&now.printed))?;
+        let lines = differences(before.filter(|_| !evaluation.failed), &evaluation.json);
+        if !lines.is_empty() || !evaluation.printed.is_empty() {
+            write!(out, "{}\n{}{lines}", recorded.name(), printed::indented(&evaluation.printed))?;
         }
-        shown.insert(recorded.source.clone(), now.json);
+        shown.insert(recorded.source.clone(), evaluation.json);
     }
     let summary = match previous.is_empty() {
         true => format!("{} requests", requests.len()),
@@ -140,7 +140,7 @@ async fn run_requests(
     Ok(SampleRun { results, failed, summary })
 }
 
-/// Returns how many requests have expectations, if the build has passed.
+/// Decides whether the build passes, and prints warnings. If it passes, returns how many requests have expectations.
 async fn judge(
     loader: &Loader,
     plugin: &Arc<Plugin>,
@@ -150,10 +150,10 @@ async fn judge(
     warn(plugin, requests).await;
     let passed = expected::verify(loader, plugin, requests, results).await?;
     if *failed > 0 {
-        let all = requests.len();
-        return Err(Failure::Invalid(format!("the plugin failed on {failed} of {all} requests")));
+        let total = requests.len();
+        return Err(Failure::Invalid(format!("the plugin failed on {failed} of {total} requests")));
     }
-    // Last, because a plugin that fails on these requests must not affect the result.
+    // This check comes last: it sends incomplete requests, and a plugin's failures on those must not affect the result.
     if let Some(warning) = constant_key::find(plugin, requests).await {
         print_stderr(format_args!("warning: {warning}"));
     }

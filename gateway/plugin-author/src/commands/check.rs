@@ -46,7 +46,7 @@ impl Check {
         let needs = if needs.is_empty() { "the head alone".to_owned() } else { needs.join(", ") };
         writeln!(out, "needs    {needs}")?;
         let protocol = plugin.protocol_exports();
-        let answers = [
+        let exports = [
             ("settle", plugin.settles()),
             ("ask, judge", plugin.probes()),
             ("interpret", protocol.interpret),
@@ -55,7 +55,7 @@ impl Check {
             ("adapt", protocol.adapt),
         ];
         let optional: Vec<&str> =
-            answers.into_iter().filter(|(_, exported)| *exported).map(|(name, _)| name).collect();
+            exports.into_iter().filter(|(_, exported)| *exported).map(|(name, _)| name).collect();
         writeln!(out, "answers  {}", [&["derive"], optional.as_slice()].concat().join(", "))?;
         if let Some(policy) = &loader.policy {
             writeln!(out, "policy   {}", policy.path.display())?;
@@ -101,7 +101,7 @@ impl Check {
             writeln!(out, "changes  {}", twins.summary())?;
         }
         match twins.problem(manifest) {
-            // These ignore parts on purpose, as their protocol or their `config` says.
+            // Built-in plugins ignore parts on purpose, as their protocol or their `config` says.
             Some(problem) if is_built_in => {
                 writeln!(out, "note     {problem}")?;
             }
@@ -109,7 +109,7 @@ impl Check {
                 warnings += 1;
                 print_stderr(format_args!("warning: {problem}. {ADVICE}"));
             }
-            // A plugin that settles or probes may leave the keys to another.
+            // A plugin that interprets responses or probes the upstream may leave the keys to another plugin.
             None if twins.tried > 0 || plugin.settles() || plugin.probes() => {}
             None => writeln!(
                 out,

@@ -1,4 +1,7 @@
-//! `oncegate plugin compare`: whether a new version of a plugin makes the keys of the old one.
+//! `oncegate plugin compare`: checks whether a new version of a plugin derives the same keys as the old one.
+//!
+//! If it does not, a retry that arrives after the upgrade misses its record and runs again. If it does, the command
+//! prints the policy lines that tell the gateway so.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -99,11 +102,13 @@ impl Compare {
 }
 
 impl Report {
+    /// `old` and `new` are the results of both versions. `earlier` is the new version's result with the second
+    /// fingerprint that it offers for older records, if it has one. A match with either finds the record.
     fn add(&mut self, recorded: &RecordedRequest, old: Value, new: Value, earlier: Option<Value>) {
         let earlier = earlier.filter(|earlier| record_match(&old, earlier) == RecordMatch::Found);
         let record_match = record_match(&old, earlier.as_ref().unwrap_or(&new));
         self.requests += 1;
-        self.found += usize::from(record_match == RecordMatch::Found && is_key(&old));
+        self.found += usize::from(record_match == RecordMatch::Found && has_key(&old));
         self.lost += usize::from(record_match == RecordMatch::Lost);
         if old != new {
             self.differences.push(Difference { request: recorded.name(), record_match, old, new });
@@ -182,7 +187,7 @@ impl Report {
     }
 }
 
-fn is_key(json: &Value) -> bool {
+fn has_key(json: &Value) -> bool {
     json["decision"] == "track"
 }
 
@@ -194,7 +199,7 @@ fn record_match(old: &Value, new: &Value) -> RecordMatch {
         (is_sent, ["key", "scope", "fingerprint"].map(|name| json[name].clone()))
     };
     let is_found = match old["decision"].as_str() {
-        Some("track") => is_key(new) && identity(old) == identity(new),
+        Some("track") => has_key(new) && identity(old) == identity(new),
         // The route's next plugin has found the key.
         Some("pass") => new["decision"] == "pass",
         // It was refused, or ran without protection.

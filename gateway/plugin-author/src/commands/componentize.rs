@@ -1,5 +1,5 @@
-//! `oncegate plugin componentize`: the last step of a build, for languages whose compiler makes a
-//! core module.
+//! `oncegate plugin componentize`: wraps a core WebAssembly module into a component, the format that the gateway
+//! loads. It is the last step of a build, for languages whose compiler makes only a core module.
 //!
 //! `wasm-tools component embed` and `component new` do the same. With this command an author needs
 //! only the language's compiler, and WASI is stubbed as the gateway requires.

@@ -12,7 +12,7 @@ use crate::project::watcher::SourceWatcher;
 
 pub(crate) async fn run(build: Build) -> Result<(), Failure> {
     let mut project = Project::open(&build.directory)?;
-    // The author may install it while this command waits.
+    // A missing toolchain is only a warning, because the author may install it while this command waits.
     if let Err(failure) = project.check_toolchain().await {
         print_stderr(format_args!("warning: {}", failure.text()));
     }

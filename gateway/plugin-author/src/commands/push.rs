@@ -45,7 +45,7 @@ impl Push {
         let name = &self.plugin.component;
         let loader = self.plugin.settings.loader(name, Purpose::Run)?;
         print_warnings(loader.load(1).await?.as_ref());
-        // The bytes that were checked: the file may have changed since.
+        // Publish the bytes that were just checked. The file may have changed since.
         let component = loader.source.bytes.clone();
         let Inspection { size, sha256, imports, exports } =
             Inspection::of(&component).map_err(|error| load_failure(name, &error))?;

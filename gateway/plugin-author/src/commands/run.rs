@@ -1,4 +1,4 @@
-//! `oncegate plugin run`: what a plugin decides about requests.
+//! `oncegate plugin run`: runs a plugin on sample requests, and prints its decision and key for each.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -14,7 +14,7 @@ use crate::results::{printed, retention};
 use crate::samples::recorded::RecordedRequest;
 use crate::samples::requests::read_all;
 
-/// Follows a retention that no route has limited.
+/// Printed after a retention if no route is known, because a gateway may then apply a shorter one.
 const UNCAPPED: &str = " (at most `retention_max` of the route, by default 1day; `plugin run --policy` shows what applies)";
 
 #[derive(Args)]
@@ -43,7 +43,7 @@ impl Run {
             let mut evaluation = evaluate(plugin, recorded).await;
             match names_policy {
                 true => retention::apply(recorded.guard(), &mut evaluation.json),
-                // Scripts compare this output with a saved one.
+                // Without `--policy`, JSON has the plugin's own retention: scripts compare it with saved output.
                 false if self.json => {}
                 false => retention::cap(recorded.guard(), &mut evaluation.json),
             }

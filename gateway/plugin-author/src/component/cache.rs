@@ -108,6 +108,7 @@ impl UserCache {
 /// The compile cache of the current user, after evicting old files; `None` if it cannot be opened.
 pub fn user_compile_cache() -> Option<CompileCache> {
     let cache = UserCache::open()?;
+    // No file name begins with this text, so the call only evicts.
     cache.log_error(cache.touch_and_evict("no digest", BYTES_MAX));
     Some(cache.settings())
 }

@@ -1,4 +1,5 @@
-//! The policy under which the tools run a plugin.
+//! Finds and reads the policy with which the `oncegate plugin` commands run a plugin. It supplies the plugin's
+//! configuration, and the route of each sample request.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -35,7 +36,7 @@ impl PluginPolicy {
         if !is_file_name || !path.is_file() {
             return None;
         }
-        // Nobody asked for this file, and it may need secrets that only production has.
+        // Only warn: the user has not asked for this file, and it may need secrets that only production has.
         let warn = |failure: &Failure| {
             let path = path.display();
             let why = failure.text();

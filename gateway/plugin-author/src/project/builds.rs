@@ -1,4 +1,5 @@
-//! The folder `.builds` beside a component: the build that is being tested, and every build that has passed.
+//! Manages the directory `.builds` beside a plugin's component (its `.wasm` file). It holds the build that is being
+//! tested, and every build that has passed.
 //!
 //! A gateway may serve the component, so a new build replaces it only after its tests. No build is ever removed,
 //! because nothing here shows which of them a gateway has served, and a JavaScript or Python plugin cannot be built
@@ -17,7 +18,7 @@ use oncegate_core::hex;
 use oncegate_server::internal::carry_over::{BUILDS_FOLDER, name_with_digest};
 use sha2::{Digest, Sha256};
 
-/// Above this size of the folder, each build reminds the author of it.
+/// If the directory is larger than this, each build prints a reminder to clean it up.
 const REMINDER_BYTES: u64 = 1 << 30;
 
 /// The builds of one component.
@@ -28,7 +29,7 @@ pub(crate) struct Builds {
 
 /// The component as it was before a build.
 pub(crate) struct Previous {
-    /// Its copy in the folder.
+    /// Its copy in `.builds`.
     pub(crate) copy: PathBuf,
     pub(crate) bytes: Vec<u8>,
     modified: SystemTime,
@@ -49,7 +50,7 @@ impl Builds {
         let untested = self.untested();
         let cannot_write = || format!("{} cannot be written", self.folder.display());
         fs::create_dir_all(untested.with_file_name("")).with_context(cannot_write)?;
-        // Older projects do not list the folder in their own `.gitignore`.
+        // Older projects do not list `.builds` in their own `.gitignore`.
         fs::write(self.folder.join(".gitignore"), "*\n").with_context(cannot_write)?;
         remove_if_present(&untested).with_context(cannot_write)?;
         if !self.component.is_file() {
@@ -62,8 +63,8 @@ impl Builds {
         Ok(Some(Previous { copy: self.keep(&bytes)?, bytes, modified }))
     }
 
-    /// Call this when the build commands have ended, even with an error. Those of an older project write the
-    /// component itself. Then their result becomes the untested build, and `previous` is put back.
+    /// Call this when the build commands have ended, even with an error. The commands of an older project overwrite
+    /// the component directly. In that case their result becomes the untested build, and `previous` is restored.
     pub(crate) fn take_back(&self, previous: Option<&Previous>) -> Result<()> {
         let untested = self.untested();
         if !untested.exists() && self.component.is_file() {
@@ -72,14 +73,14 @@ impl Builds {
         }
         let restored = match previous {
             Some(previous) if self.has_bytes(&previous.bytes) => Ok(()),
-            // With a later time, a tool such as `make` would take the old file for the new build.
+            // Restore the modification time too, or a tool such as `make` would mistake the old file for a new build.
             Some(previous) => replace(&self.component, &previous.bytes, previous.modified),
             None => remove_if_present(&real_path(&self.component)),
         };
         restored.with_context(|| format!("{} cannot be restored", self.component.display()))
     }
 
-    /// Makes a build that has passed the component.
+    /// Replaces the component with a build that has passed its tests.
     pub(crate) fn publish(&self, bytes: &[u8]) -> Result<()> {
         self.keep(bytes)?;
         if !self.has_bytes(bytes) {
@@ -95,6 +96,7 @@ impl Builds {
         bounded::read(&self.component, COMPONENT_BYTES_MAX).is_ok_and(|found| found == bytes)
     }
 
+    /// Saves a copy in `.builds`, with its digest in the name, and returns its path.
     fn keep(&self, bytes: &[u8]) -> Result<PathBuf> {
         let digest = hex(&Sha256::digest(bytes));
         let copy = self.folder.join(name_with_digest(&self.component, &digest));
@@ -128,7 +130,7 @@ pub(crate) fn real_path(file: &Path) -> PathBuf {
     file.canonicalize().ok().or_else(by_directory).unwrap_or_else(|| file.to_owned())
 }
 
-/// A reader sees the old file or the new one. A symbolic link stays, and its target is replaced.
+/// Replaces a file atomically. A symbolic link stays, and its target is replaced.
 fn replace(file: &Path, bytes: &[u8], modified: SystemTime) -> io::Result<()> {
     let file = real_path(file);
     let existing = fs::metadata(&file).map(|metadata| metadata.permissions());

@@ -111,13 +111,13 @@ impl IgnoreList {
     }
 
     fn matches(&self, name: &str, is_root: bool) -> bool {
-        let names = |pattern: &String| match (pattern.strip_prefix('/'), pattern.strip_prefix('*'))
-        {
-            (Some(there), _) => is_root && there == name,
-            (None, Some(end)) => name.ends_with(end),
-            (None, None) => pattern == name,
-        };
-        name.starts_with('.') || self.0.iter().any(names)
+        let matches_name =
+            |pattern: &String| match (pattern.strip_prefix('/'), pattern.strip_prefix('*')) {
+                (Some(root_name), _) => is_root && root_name == name,
+                (None, Some(end)) => name.ends_with(end),
+                (None, None) => pattern == name,
+            };
+        name.starts_with('.') || self.0.iter().any(matches_name)
     }
 }
 

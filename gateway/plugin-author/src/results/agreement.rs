@@ -1,4 +1,6 @@
-//! Compares the results of two fresh instances of a plugin.
+//! Checks that a plugin is deterministic, by comparing the results of the same call on two fresh instances.
+//!
+//! A plugin whose results vary could give a retry another key than the first attempt.
 
 use oncegate_plugin_host::internal::failure_text;
 use oncegate_plugin_host::{DeriveError, Plugin};

@@ -1,4 +1,4 @@
-//! The difference between two results of a plugin for one request.
+//! Formats the difference between two results of a plugin for one request, for `plugin build`, `dev` and `compare`.
 
 use std::fmt::Write as _;
 
@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::results::shown::text_of;
 
-/// One line for each member that has changed; for all members if there is no earlier result.
+/// One line for each field that has changed, as `name  old -> new`. Without `before`, one line for each field.
 pub(crate) fn differences(before: Option<&Value>, now: &Value) -> String {
     let mut lines = String::new();
     let is_new = before.is_none();

@@ -1,5 +1,8 @@
-//! Runs a plugin on one request, and gives the result as JSON for `run`, `check`, `compare` and
-//! `dev`.
+//! Runs a plugin on one sample request, and gives the result as JSON for `run`, `check`, `compare` and `dev`.
+//!
+//! It always calls `derive`, which finds the key. If the sample has responses, it also calls `settle`, which says
+//! what the upstream's response means, and `ask` and `judge`, which write a probe and read the response to it. Each
+//! call is made twice, to check that the plugin is deterministic.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +24,7 @@ pub(crate) const FROM_CLIENT: &str = "the client's";
 
 /// The result of running a plugin on one request.
 pub(crate) struct Evaluation {
-    /// An object whose members depend on the decision.
+    /// An object whose fields depend on the decision.
     pub(crate) json: Value,
     /// Whether a call failed, or two instances disagreed.
     pub(crate) failed: bool,
@@ -64,7 +67,8 @@ async fn call_exports(plugin: &Plugin, recorded: &RecordedRequest) -> Evaluation
     evaluation
 }
 
-/// The decision with the fingerprint that follows the part `or`, which the gateway accepts too.
+/// A plugin can offer a second fingerprint, after the part `or`, so that records of its earlier versions still match.
+/// This returns the decision with that fingerprint, or `None` if there is none.
 pub(crate) async fn with_earlier_fingerprint(
     plugin: &Plugin,
     recorded: &RecordedRequest,

@@ -15,7 +15,7 @@ static TRANSCRIPT: Mutex<Transcript> =
     Mutex::new(Transcript { calls: None, of_configure: String::new() });
 
 struct Transcript {
-    /// `None` while messages are discarded.
+    /// The output of each call so far. `None` while nothing is being recorded: messages are then discarded.
     calls: Option<Vec<CallOutput>>,
     /// What the plugin that was loaded last prints in `configure`.
     of_configure: String,
@@ -23,6 +23,7 @@ struct Transcript {
 
 #[derive(Default)]
 struct CallOutput {
+    /// What was printed in `configure`, `ask` or `judge`, which have no request.
     without_request: String,
     with_request: String,
 }
@@ -39,15 +40,16 @@ pub(crate) async fn while_loading<T, E>(
     (loaded, lines(of_configure).chain(lines(last)).collect())
 }
 
-/// Makes calls, and returns what they print. A repeated call adds nothing.
+/// Awaits `calling`, and returns what the plugin has printed meanwhile. It leaves out the output of `configure`, and
+/// that of a call which prints the same as the one before it.
 pub(crate) async fn while_calling<T>(calling: impl Future<Output = T>) -> (T, Vec<String>) {
     let (result, calls) = record(calling).await;
     let of_configure = &transcript().of_configure;
-    let own = |CallOutput { without_request, with_request }| {
+    let without_configure = |CallOutput { without_request, with_request }| {
         without_request.strip_prefix(of_configure).unwrap_or(&without_request).to_owned()
             + &with_request
     };
-    let mut texts: Vec<String> = calls.into_iter().map(own).collect();
+    let mut texts: Vec<String> = calls.into_iter().map(without_configure).collect();
     texts.dedup();
     (result, texts.iter().flat_map(|text| lines(text)).collect())
 }
@@ -77,7 +79,7 @@ fn receive(message: GuestMessage<'_>) {
     if message.level != Level::DEBUG {
         text.push_str(&format!("{}: ", message.level.as_str().to_lowercase()));
     } else if message.text.is_empty() {
-        // The WASI adapter has no buffer, and says this way that the last line goes on.
+        // The WASI adapter has no buffer. With an empty message it says that the previous line is not finished.
         text.truncate(text.strip_suffix('\n').map_or(text.len(), str::len));
         return;
     }
@@ -89,7 +91,7 @@ fn receive(message: GuestMessage<'_>) {
     }
 }
 
-/// Without the characters that could control a terminal.
+/// The lines of `text`, without the characters that could control a terminal.
 fn lines(text: &str) -> impl Iterator<Item = String> {
     text.lines().map(|line| {
         line.replace(|character: char| character.is_control() && character != '\t', " ")

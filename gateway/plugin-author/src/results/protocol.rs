@@ -1,4 +1,8 @@
-//! Calls the exports of a protocol plugin with a recorded exchange, in the gateway's order.
+//! Runs the optional functions of a *protocol plugin* on a sample request and its response, in the gateway's order.
+//!
+//! Such a plugin adapts the gateway to a protocol on top of HTTP, such as JSON-RPC. `refuse` writes the gateway's
+//! errors in that protocol, `remember` saves what replays will need from the request, `interpret` says what a
+//! response means, and `adapt` changes a stored response to fit a retry.
 
 use std::sync::Arc;
 
@@ -13,7 +17,8 @@ use crate::results::agreement::same_result;
 use crate::results::shown::{header_lines, meaning_name, text_or_base64};
 use crate::samples::recorded::{RecordedRequest, view};
 
-/// The result or the failure of each export that the plugin has and the exchange has input for.
+/// The result or the failure of each function, by name. One is skipped if the plugin lacks it, or the sample has no
+/// input for it. Each is called twice, to check that the plugin is deterministic.
 pub(crate) async fn evaluate(
     plugin: &Plugin,
     recorded: &RecordedRequest,
@@ -105,23 +110,23 @@ impl Response<'_> {
         request: &Arc<Request>,
     ) -> Result<Value, DeriveError> {
         let Some(stream) = self.stream else {
-            let said = plugin.interpret(request, self.answer).await?;
-            return Ok(json!(said.as_ref().map_or("left to the status".to_owned(), meaning)));
+            let result = plugin.interpret(request, self.answer).await?;
+            return Ok(json!(result.as_ref().map_or("left to the status".to_owned(), meaning)));
         };
-        let mut all = Vec::new();
+        let mut results = Vec::new();
         for message in stream {
-            all.push(plugin.interpret(request, &self.message(message)).await?);
+            results.push(plugin.interpret(request, &self.message(message)).await?);
         }
-        let text = |said: &Option<_>| said.as_ref().map_or("nothing".to_owned(), meaning);
-        let mut json = json!({ "messages": all.iter().map(text).collect::<Vec<_>>() });
-        if all.iter().all(Option::is_none) {
+        let text = |result: &Option<_>| result.as_ref().map_or("nothing".to_owned(), meaning);
+        let mut json = json!({ "messages": results.iter().map(text).collect::<Vec<_>>() });
+        if results.iter().all(Option::is_none) {
             let at_end = plugin.interpret(request, &self.message(&Bytes::new())).await?;
             json["end"] = text(&at_end).into();
         }
         Ok(json)
     }
 
-    /// What the retry gets.
+    /// The headers and the body, or the messages, that the retry would receive.
     async fn adapt(
         &self,
         plugin: &Plugin,
@@ -150,13 +155,14 @@ impl Response<'_> {
 }
 
 /// For example `store (last) [state=booked]`.
-fn meaning(said: &Interpretation) -> String {
-    let last = if said.is_last { " (last)" } else { "" };
-    let attributes = said.attributes.iter().map(|(name, value)| format!(" [{name}={value}]"));
-    format!("{}{last}{}", meaning_name(said.meaning), attributes.collect::<String>())
+fn meaning(interpretation: &Interpretation) -> String {
+    let last = if interpretation.is_last { " (last)" } else { "" };
+    let attributes =
+        interpretation.attributes.iter().map(|(name, value)| format!(" [{name}={value}]"));
+    format!("{}{last}{}", meaning_name(interpretation.meaning), attributes.collect::<String>())
 }
 
-/// `None` for a message that is left out.
+/// The text of a message as the client would receive it. `None` if the plugin drops the message.
 fn sent(original: &[u8], adapted: &AdaptedMessage) -> Option<String> {
     match adapted {
         AdaptedMessage::Unchanged => Some(text_or_base64(original)),

@@ -1,10 +1,12 @@
-//! The retention that a route gives to a request.
+//! Corrects the retention (how long a record is kept) in a plugin's result to the one that a gateway would apply.
+//!
+//! A plugin may ask for a retention, in `derive` and in `settle`, but the route limits it with `retention_max`.
 
 use humantime::{format_duration, parse_duration};
 use oncegate_policy::routes::Guard;
 use serde_json::{Value, json};
 
-/// Limits each retention that the plugin asks for, if the request has a route.
+/// Like `apply`, but changes nothing unless the plugin asks for a retention and the request has a guarded route.
 pub(crate) fn cap(guard: Option<&Guard>, evaluation: &mut Value) {
     let asks = !evaluation["retention"].is_null() || !evaluation["settle"]["retention"].is_null();
     if asks && guard.is_some() {

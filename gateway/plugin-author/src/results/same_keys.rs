@@ -1,7 +1,8 @@
-//! The policy fields that declare that a new version makes the same keys as the old one.
+//! The policy lines that `plugin compare` prints if a new version of a plugin makes the same keys as the old one.
 //!
-//! They always name the configuration that was compared. Without it, the gateway would accept the new version under any
-//! configuration, although the versions may agree only under this one.
+//! With `same_keys_as` in the plugin's section, the gateway accepts the new version for the old version's records.
+//! The lines always name the configuration that was compared. Without it, the gateway would accept the new version
+//! under any configuration, although the versions may agree only under this one.
 
 use std::fmt;
 
@@ -31,19 +32,24 @@ impl SameKeys {
             serde_json::from_str::<Value>(text)
                 .map_err(|error| Failure::Invalid(format!("--config: is not JSON: {error}")))
         };
-        let before = parsed(configs[0])?;
-        let now = parsed(configs[1])?;
+        let old_config = parsed(configs[0])?;
+        let new_config = parsed(configs[1])?;
         let version = |name: &str, digest: &str| match name.starts_with("builtin:") {
             true => name.to_owned(),
             false => format!("sha256:{digest}"),
         };
         let previous = version(old, old_digest);
         let current = version(new, new_digest);
-        if previous == current && before == now {
+        if previous == current && old_config == new_config {
             return Ok(None);
         }
         let sha256 = current.strip_prefix("sha256:").map(str::to_owned);
-        Ok(Some(Self { sha256, previous, previous_config: before, has_config: now != json!({}) }))
+        Ok(Some(Self {
+            sha256,
+            previous,
+            previous_config: old_config,
+            has_config: new_config != json!({}),
+        }))
     }
 
     pub(crate) fn to_json(&self) -> Value {

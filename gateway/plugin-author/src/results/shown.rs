@@ -1,4 +1,4 @@
-//! Values in a plugin's results, as text for its author.
+//! Formats the values in a plugin's results as text for the terminal.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

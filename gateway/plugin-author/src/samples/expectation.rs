@@ -1,10 +1,11 @@
-//! The field `expect` of a sample request.
+//! Parses the field `expect` of a sample request, such as `"expect":{"key":"SO-17"}`. With it, a plugin's author
+//! states the result that `plugin build` and `plugin check` must find.
 
 use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, de};
 
-/// What is left out is not checked.
+/// The expected results for one request. A field that is left out is not checked.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "an object such as {\"key\":\"SO-17\"}")]
 pub(crate) struct Expectation {
@@ -18,8 +19,10 @@ pub(crate) struct Expectation {
     pub(crate) status: Option<u16>,
     #[serde(default, deserialize_with = "not_null")]
     pub(crate) code: Option<String>,
+    /// What the plugin must say that the sample's response means.
     #[serde(default, deserialize_with = "meaning")]
     pub(crate) settle: Option<String>,
+    /// What the plugin must conclude from the sample's response to a probe.
     #[serde(default, deserialize_with = "finding")]
     pub(crate) probe: Option<String>,
     #[serde(default, deserialize_with = "not_null")]
@@ -36,7 +39,7 @@ pub(crate) enum OtherLine {
     Name(String),
 }
 
-/// `"key":null` looks like a check, and would check nothing.
+/// Refuses `null`, because `"key":null` looks like a check but would check nothing.
 fn not_null<'a, D: Deserializer<'a>, T: Deserialize<'a>>(from: D) -> Result<Option<T>, D::Error> {
     T::deserialize(from).map(Some)
 }

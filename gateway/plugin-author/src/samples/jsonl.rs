@@ -6,8 +6,9 @@
 //!  "principal": "ana", "authority": "api.example.com"}
 //! ```
 //!
-//! Only `url` is required. `headers` may also be an object, and `body` any JSON value. A binary body is given as `body_base64`. `answer` is the upstream's
-//! response, for `settle`. `probe` is its response to the probe, for `judge`:
+//! Only `url` is required. `headers` may also be an object, and `body` any JSON value. A binary body is given as
+//! `body_base64`. `answer` is the upstream's response, for the plugin's function `settle`. `probe` is the upstream's
+//! response to a probe, for the function `judge`:
 //!
 //! ```json
 //! {"url": "/v1/payments", "answer": {"status": 402, "headers": [], "body": "{}"},
@@ -80,7 +81,7 @@ struct JsonRequest {
     expect: Option<Expectation>,
 }
 
-/// What differs from the first request.
+/// The field `retry`: what a retry has in place of the first request's headers or body.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "an object with `headers` or `body`")]
 struct JsonRetry {
@@ -144,6 +145,7 @@ pub(crate) fn read(text: &str) -> Result<Vec<RecordedRequest>, Vec<String>> {
     }
 }
 
+/// One message for each repeated `name`, and for each `same_as` or `different_from` that refers to no other line.
 fn wrong_references(requests: &[RecordedRequest]) -> Vec<String> {
     let mut problems = Vec::new();
     let mut labels = BTreeSet::new();

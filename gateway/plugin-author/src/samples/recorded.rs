@@ -1,4 +1,5 @@
-//! A request from a file, with its recorded upstream responses.
+//! A sample request on which the `oncegate plugin` commands test a plugin, with the upstream responses and the
+//! expected results that its file gives for it.
 
 use std::sync::Arc;
 
@@ -17,7 +18,7 @@ const DECOMPRESSED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 #[derive(Default)]
 pub(crate) struct RecordedRequest {
-    /// Its line in a JSON Lines file, or the path of its `.http` file.
+    /// The text of its line in a JSON Lines file, or the path of its `.http` file.
     pub(crate) source: String,
     /// The path of that JSON Lines file, and the number of the line.
     pub(crate) file: String,
@@ -58,7 +59,7 @@ impl RecordedRequest {
         plugin.manifest().view(&self.request, bytes_max)
     }
 
-    /// How its route protects it.
+    /// The idempotency settings of its route. `None` if it has no route, or the route does not guard it.
     pub(crate) fn guard(&self) -> Option<&Guard> {
         self.route.as_ref()?.guard_for(&self.request.method)
     }

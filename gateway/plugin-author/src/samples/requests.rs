@@ -1,4 +1,5 @@
-//! Reads files of requests: JSON Lines, or one HTTP/1.1 message.
+//! Reads the files of sample requests for the `oncegate plugin` commands. A file that ends in `.http` has one
+//! HTTP/1.1 request. Any other has JSON Lines.
 
 use std::path::{Path, PathBuf};
 

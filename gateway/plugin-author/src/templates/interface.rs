@@ -1,4 +1,5 @@
-//! The plugin interface (WIT), embedded in the program.
+//! The interface between the gateway and its plugins, in WIT (the WebAssembly interface language), embedded in the
+//! binary. `plugin new` copies it into a project, and `plugin componentize` adds it to a module.
 
 use anyhow::Context as _;
 use wit_parser::{Resolve, WorldId};
@@ -7,7 +8,7 @@ use wit_parser::{Resolve, WorldId};
 pub(crate) const WIT: &str =
     include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../plugins/wit/plugin.wit"));
 
-/// The interface and one of its worlds.
+/// Parses the interface, and selects a *world*: the imports and exports of one kind of plugin.
 pub(crate) fn world(name: &str) -> anyhow::Result<(Resolve, WorldId)> {
     let mut resolve = Resolve::default();
     let package = resolve.push_str("plugin.wit", WIT).context("the interface")?;
@@ -15,7 +16,7 @@ pub(crate) fn world(name: &str) -> anyhow::Result<(Resolve, WorldId)> {
     Ok((resolve, world))
 }
 
-/// What the WASI adapter imports.
+/// The world of the adapter that stubs WASI inside a component. It imports only the gateway's log.
 pub(crate) fn adapter_world() -> anyhow::Result<(Resolve, WorldId)> {
     const ADAPTER: &str =
         "package oncegate:adapter; world adapter { import oncegate:plugin/log@1.0.0; }";

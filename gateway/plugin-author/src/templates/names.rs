@@ -1,4 +1,4 @@
-//! The name of a new plugin.
+//! Derives the name of a new plugin from its directory, and puts it into the template files in place of `order-key`.
 
 use std::path::{Path, absolute};
 
@@ -7,7 +7,7 @@ use crate::failure::Failure;
 /// The name that the templates use, plain and as an identifier.
 const TEMPLATE: [&str; 2] = ["order-key", "order_key"];
 
-/// Names that a compiler reserves: Rust's keywords and crates, and Go's packages.
+/// Names that a compiler reserves: Rust's keywords and crates, and Go's packages. Each has a space on both sides.
 const RESERVED: &str = " abstract alloc archive as async await become box break bufio bytes cmd cmp \
     compress const container context continue core crate crypto database debug do dyn else embed \
     encoding enum errors expvar extern false final flag fmt fn for gen go hash html if image impl in \
@@ -30,8 +30,9 @@ impl Names {
         let name: String = name.chars().map(letters).collect();
         let words: Vec<&str> = name.split('-').filter(|word| !word.is_empty()).collect();
         let name = words.join("-");
-        let begins = name.starts_with(|character: char| character.is_ascii_alphabetic());
-        let name = match begins && !RESERVED.contains(&format!(" {name} ")) {
+        let begins_with_letter =
+            name.starts_with(|character: char| character.is_ascii_alphabetic());
+        let name = match begins_with_letter && !RESERVED.contains(&format!(" {name} ")) {
             true => name,
             false if name.is_empty() => "my-plugin".to_owned(),
             false => format!("my-{name}"),

@@ -1,4 +1,6 @@
-//! The twins of a request that differ in its body. Each stays valid in the body's format, as far as that is known.
+//! Makes the *twins* of a request's body: copies with exactly one change, which a plugin should notice.
+//!
+//! Each twin stays valid in the body's format, as far as that is known.
 
 use http::header::CONTENT_TYPE;
 use oncegate_plugin_host::Request;
@@ -7,7 +9,7 @@ use serde_json::Value;
 use super::change::{Change, Position};
 use crate::checks::collisions::values;
 
-/// What one `read` returns.
+/// The most bytes of a body that a plugin gets from one call of `read`.
 pub(super) const PIECE_BYTES: usize = 64 * 1024;
 /// How many fields of one body are changed. They are spread over all of it.
 const FIELDS_MAX: usize = 32;
@@ -53,7 +55,7 @@ pub(super) fn twins(request: &Request) -> Vec<(Change, BodyPair)> {
     }
 }
 
-/// The same two bodies, with their difference after the first piece.
+/// The same two bodies, padded at the front so that their difference comes after `PIECE_BYTES`.
 pub(super) fn lengthened(request: &Request, pair: &BodyPair) -> BodyPair {
     let spaces = vec![b' '; PIECE_BYTES];
     let (at, padding) = match Format::of(request) {

@@ -1,4 +1,5 @@
-//! The ways in which a twin can differ from its original.
+//! The ways in which a *twin* can differ from its original. A twin is a copy of a sample request with exactly one
+//! change. `plugin check` reports the changes that a plugin does not notice.
 
 use std::fmt;
 
@@ -19,8 +20,8 @@ pub(super) enum Change {
 }
 
 impl Change {
-    /// Its name in the attribute `ignores`. `None` if it needs no declaration, because many sound plugins
-    /// ignore it.
+    /// The name with which a manifest's attribute `ignores` declares that the plugin ignores this on purpose. `None`
+    /// if it needs no declaration, because many correct plugins ignore it.
     pub(super) fn declared_as(&self) -> Option<&'static str> {
         match self {
             Self::Method => Some("method"),

@@ -1,4 +1,5 @@
-//! The twins of a request that differ in its head.
+//! Makes the *twins* of a request that differ in its method, path, query or headers. A twin is a copy with exactly
+//! one change, which shows whether a plugin notices that change.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +9,8 @@ use oncegate_plugin_host::Request;
 
 use super::change::Change;
 
-/// How many paths of the other requests are tried, for a plugin that passes on unknown paths.
+/// How many paths of the other sample requests are tried. An invented path is not enough, because a plugin may give
+/// no key to a path that it does not know.
 const PATHS_MAX: usize = 8;
 /// How many headers of one request are changed.
 const HEADERS_MAX: usize = 32;
