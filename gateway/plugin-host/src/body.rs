@@ -1,4 +1,5 @@
-//! Reads bodies: JSON, forms and multipart. Nothing here runs a plugin.
+//! Parses request and response bodies (JSON, forms and multipart), so that keys and fingerprints can be made from
+//! their content and not from their exact bytes. Nothing here runs a plugin.
 
 pub(crate) mod canonical;
 pub(crate) mod disposition;

@@ -1,7 +1,8 @@
-//! Bindings generated from the WIT package.
+//! The Rust types and traits through which the gateway calls a WebAssembly plugin, and the plugin calls back.
+//! Wasmtime generates them from the interface definition in `plugins/wit`.
 //!
-//! The world is the host's own: the exports that every plugin has, and all imports that any plugin
-//! may use. Optional exports are looked up by name in `instance`.
+//! The *world* (the set of imports and exports) is the host's own: the exports that every plugin has, and all imports
+//! that any plugin may use. Optional exports are looked up by name in `instance`.
 
 wasmtime::component::bindgen!({
     path: "../../plugins/wit",

@@ -1,4 +1,5 @@
-//! The manifest that a plugin returns from `configure`.
+//! A plugin's manifest: its name, its version, and what it needs from the gateway. The plugin returns it from its
+//! function `configure` when it is loaded. Plugins are not trusted, so its size is limited here.
 
 use crate::base::bindings::oncegate::plugin::types as wire;
 use crate::base::error::DeriveError;
@@ -41,6 +42,7 @@ impl Manifest {
     pub(crate) fn accept(manifest: wire::Manifest) -> Result<Self, DeriveError> {
         const BYTES_MAX: usize = 16 * 1024;
         let wire::Manifest { name, version, needs, attributes } = manifest;
+        // Each attribute counts two bytes more, so that the number of empty ones is limited too.
         let texts: usize =
             attributes.iter().map(|(name, value)| 2 + name.len() + value.len()).sum();
         if texts + name.len() + version.len() > BYTES_MAX {

@@ -11,9 +11,9 @@ pub(crate) type ContentDigest = [u8; 32];
 /// Where the bytes of a component come from.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Origin {
-    /// The author's component, instrumented or not.
+    /// The component that the plugin's author has built, perhaps instrumented so that a snapshot can be taken.
     Author,
-    /// A snapshot that this host took.
+    /// A snapshot that this host took: the component with the state that it has after `configure`.
     Host,
 }
 

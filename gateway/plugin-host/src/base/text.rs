@@ -1,4 +1,4 @@
-//! Makes a guest's text safe for logs and responses.
+//! Makes text from a plugin (the WebAssembly *guest*) safe for logs and responses: short, and on one line.
 
 /// How long a line of a guest may be in the log, in bytes.
 pub(crate) const LOG_BYTES_MAX: usize = 512;

@@ -14,7 +14,7 @@ use wasmtime::{Trap, WasmBacktrace};
 
 use crate::base::text::one_line;
 
-/// For the reason, the function and its callers together.
+/// The longest description: the reason, the function and its callers together.
 const DESCRIPTION_BYTES_MAX: usize = 1024;
 /// Functions that are named: the one that trapped, and its callers.
 const FUNCTIONS_MAX: usize = 4;
@@ -55,7 +55,7 @@ fn abort_reason(function: Option<&String>) -> &'static str {
     stub.map_or(reason(Trap::UnreachableCodeReached), |(_, wanted)| wanted)
 }
 
-/// What a trap says for certain.
+/// The reason that follows from the kind of trap alone.
 fn reason(trap: Trap) -> &'static str {
     match trap {
         Trap::StackOverflow => "the stack is used up (`plugin_limits.stack`)",
@@ -94,9 +94,9 @@ fn function_names(error: &wasmtime::Error) -> Vec<String> {
 /// `in a, called by b, c`, without the frames of the language runtime.
 fn location(names: &[String]) -> Option<String> {
     let is_runtime = |name: &&String| RUNTIME_PREFIXES.iter().any(|start| name.starts_with(start));
-    let own = names.iter().skip_while(is_runtime).take(FUNCTIONS_MAX);
-    let own: Vec<&str> = own.map(String::as_str).collect();
-    match own.split_first() {
+    let plugin_functions = names.iter().skip_while(is_runtime).take(FUNCTIONS_MAX);
+    let plugin_functions: Vec<&str> = plugin_functions.map(String::as_str).collect();
+    match plugin_functions.split_first() {
         None => names.first().map(|name| format!("in {name}")),
         Some((first, [])) => Some(format!("in {first}")),
         Some((first, callers)) => Some(format!("in {first}, called by {}", callers.join(", "))),

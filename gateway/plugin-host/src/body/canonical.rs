@@ -1,4 +1,5 @@
-//! Canonical JSON: RFC 8785, with two differences that matter for keys.
+//! Canonical JSON: one fixed text for each JSON value, so that a retry has the same hash even if its spaces or the
+//! order of its fields differ. It follows RFC 8785, with two differences that matter for keys.
 //!
 //! - **Numbers are never merged through a double.** Where the ECMAScript text of the nearest
 //!   double is exactly the number in the document, that text is written, as the RFC says.

@@ -1,14 +1,16 @@
-//! Finds the field name in the `Content-Disposition` of a form's part.
+//! Finds the field name in the `Content-Disposition` header of one part of a multipart form.
 //!
 //! Browsers write a backslash as it is, and a quote as `%22`. Other clients escape both with a
 //! backslash. A file name may also be empty, or in the page's legacy encoding. None of this matters
-//! for the field name, as long as the header gives only one.
+//! for the field name, as long as every way to read the header gives the same one.
 
 /// The `name` of `form-data; name="f"; filename="x"`. `None` if servers could disagree about it.
 ///
-/// Read the name as lossy UTF-8. The part's header is hashed as it is, so that makes no two forms equal.
+/// The caller may decode the name as lossy UTF-8. That makes no two forms equal, because the part's header is hashed
+/// as it is.
 pub(crate) fn field_name(disposition: &[u8]) -> Option<&[u8]> {
-    // A lossy copy could be three times as long. In this one, each byte keeps its position.
+    // Replace each invalid byte with one `?`, so that positions in `text` are valid in `disposition` too. A lossy
+    // conversion would shift them, and could be three times as long.
     let mut text = String::with_capacity(disposition.len());
     for chunk in disposition.utf8_chunks() {
         text.push_str(chunk.valid());
@@ -20,6 +22,7 @@ pub(crate) fn field_name(disposition: &[u8]) -> Option<&[u8]> {
     if !kind.trim().eq_ignore_ascii_case("form-data") {
         return None;
     }
+    // Parse without and with backslash escapes. Each reading that succeeds must find exactly one name, and the same.
     let readings = [false, true].map(|has_escapes| names(rest, has_escapes));
     let mut readings = readings.into_iter().flatten();
     let first = readings.next()?;
@@ -34,9 +37,11 @@ fn lossy(bytes: &[u8]) -> impl Iterator<Item = char> {
     })
 }
 
-/// The field name as 0.2.0 finds it. Stored records depend on where this fails, so never change it.
+/// The field name as release 0.2.0 finds it. The keys of stored records depend on which headers this refuses, so
+/// never change it.
 ///
-/// The grammar is that of a media type's parameters in the crate `mime`, which would list them all.
+/// The grammar is that of a media type's parameters in the crate `mime`. That crate is not used here, because it
+/// would build a list of all parameters.
 pub(crate) fn name_by_0_2(disposition: &[u8]) -> Option<&str> {
     let (kind, mut rest) = str::from_utf8(disposition).ok()?.split_once(';')?;
     // An escaped quote is read in two ways by different servers.

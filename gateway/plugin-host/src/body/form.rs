@@ -1,8 +1,9 @@
-//! Parses the fields of a form, URL-encoded or multipart.
+//! Parses the fields of a form, URL-encoded or multipart, so that plugins can make keys and fingerprints from them.
 //!
-//! A form on which servers may disagree has no fields. The caller then falls back to the raw bytes.
+//! If servers may disagree about a form's fields, it is not parsed. The caller then falls back to the raw bytes.
 //!
-//! A URL-encoded field can have two bytes, so those are not listed. They are found again for each use.
+//! A URL-encoded field can be as short as two bytes, so a list of all fields could be far larger than the body. They
+//! are therefore found again for each use.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -16,14 +17,15 @@ use crate::body::{disposition, yielding};
 
 /// Header lines that one part of a multipart form may have.
 const PART_HEADERS_MAX: usize = 16;
-/// The end of a URL-encoded field of this size is noted, so that a plugin's next question skips it.
+/// From this size on, the position of a URL-encoded field is remembered, so that later lookups need not scan it.
 const LONG_BYTES_MIN: usize = 1024;
 /// The length of `%XX`.
 const ESCAPE_BYTES: usize = 3;
 
 pub(crate) struct Form {
     encoding: Encoding,
-    /// Whether 0.3.0 and earlier could not parse it. Stored records depend on this, and on the next.
+    /// Whether only the lenient rules can parse it, which releases up to 0.3.0 lack. Stored records depend on this
+    /// flag and the next, so the conditions for them must not change.
     pub(crate) is_lenient: bool,
     /// Whether 0.2.0 and earlier could not parse one of its fields, and so found no form at all.
     pub(crate) is_unknown_to_0_2: bool,
@@ -161,13 +163,13 @@ impl<'a> Field<'a> {
                 false
             }
             Self::Pair(_) | Self::Part { .. } => {
-                self.name(name.len()).is_some_and(|own| own == name)
+                self.name(name.len()).is_some_and(|decoded_name| decoded_name == name)
             }
         }
     }
 
-    /// What is hashed before the value, and whether that is the name. Otherwise it is a name that is not
-    /// UTF-8, or a part's raw headers, which include a file's name.
+    /// The bytes that are hashed before the value, and whether they are the field's name as valid UTF-8. If not, they
+    /// are a name in another encoding, or a part's raw headers, which include a file's name.
     pub(crate) fn label(self, buffer: &'a mut Vec<u8>) -> (&'a [u8], bool) {
         match self {
             Self::Part { head, .. } => (head, false),

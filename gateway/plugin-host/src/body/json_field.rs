@@ -1,7 +1,8 @@
 //! Finds a field of a large JSON body, and writes the canonical text of that field alone.
 //!
-//! A webhook's key is a short id beside megabytes that nobody compares. Those are still checked, because a flaw
-//! anywhere in the body decides where earlier releases have filed the request.
+//! This saves time for bodies such as webhooks, whose key is a short id beside megabytes that nobody compares. The rest
+//! of the body is still validated, because a *flaw* anywhere in it (such as a repeated field) decides under which key
+//! earlier releases have stored the request.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -9,9 +10,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use crate::body::canonical::{Json, Pointer, is_flawless};
 use crate::body::outline::Outline;
 
-/// A smaller body is written whole: that takes one pass, and its fingerprint usually needs the result.
+/// A smaller body is converted to canonical text as a whole. That takes one pass, and its fingerprint usually needs
+/// the result anyway.
 pub(crate) const BODY_BYTES_MIN: usize = 64 << 10;
-/// For all fields of one body together. A caller that reads more is served sooner by the whole text.
+/// The limit for all fields that are read from one body. Beyond it, converting the whole body is faster.
 const FIELDS_BYTES_MAX: usize = 64 << 10;
 /// Each step of a pointer may scan the body once more.
 const STEPS_MAX: usize = 6;

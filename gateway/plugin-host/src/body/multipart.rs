@@ -35,8 +35,8 @@ impl Parts {
     }
 }
 
-/// The parts of a multipart body that has nothing else, in order. Stored records depend on where
-/// this fails, so never change it.
+/// The parts of a multipart body, in order. `None` if there is any text before the first boundary or after the last.
+/// The keys of stored records depend on which bodies this refuses, so never change it.
 pub(crate) fn parts(content_type: &str, body: &Bytes) -> Option<Parts> {
     split(body, &delimiter(content_type)?)
 }

@@ -1,7 +1,7 @@
 //! Finds the bytes of a value in JSON text, without building the document.
 //!
-//! Protocol plugins read and replace small values, such as `/id`, beside a result that may be large
-//! and is not theirs to judge. So only the grammar is checked. The content of strings, the depth of
+//! Plugins for protocols such as JSON-RPC read and replace small values, such as `/id`, beside a result that may be
+//! large and that they need not validate. So only the grammar is checked. The content of strings, the depth of
 //! nesting and repeated names do not matter, unless they are on the way to the value.
 //!
 //! An array or object is indexed when a pointer first leads through it. A thousand pointers into one
@@ -20,10 +20,11 @@ use crate::json_scanner::{Scanner, Span, is_space};
 
 /// How deep a pointer is followed. Each step may scan the text once more.
 const STEPS_MAX: usize = 32;
-/// [`Outline::trim`] keeps an index with this many children, and one more for each [`BYTES_PER_CHILD`].
+/// [`Outline::trim`] keeps an index of up to this many children, plus one for each [`BYTES_PER_CHILD`] of text.
 const CHILDREN_KEPT: usize = 256;
 const BYTES_PER_CHILD: usize = 128;
-/// An index with this many children grows only once more, because each step would leave a copy.
+/// At this many children, an index reserves room for the most that its value can have, because each further step of
+/// growth would leave a copy.
 const CHILDREN_WIDE: usize = 1 << 16;
 
 /// What is known so far about the positions of the values in one text.
@@ -57,7 +58,7 @@ impl Outline {
         scanner.peek().is_none().then(|| Self { root, indexed: Mutex::default() })
     }
 
-    /// The same for a text that has been checked.
+    /// Like `of`, for a text that is known to be valid JSON. It scans nothing.
     pub(crate) fn of_valid(text: &[u8]) -> Self {
         let root = text.len() - text.trim_ascii_start().len()..text.trim_ascii_end().len();
         Self { root, indexed: Mutex::default() }
@@ -91,7 +92,7 @@ impl Outline {
         Ok(Some(span))
     }
 
-    /// Forgets the index, unless it is small beside the text.
+    /// Frees the index, unless it is small compared with the text.
     pub(crate) fn trim(&self) {
         let mut indexed = self.indexed.lock();
         let counts = indexed.values().map(|children| match children {
@@ -155,7 +156,7 @@ fn item(text: &[u8], start: usize, ends: &[u32], step: &str) -> Option<Span> {
     Some(after_separator(text, before)..end)
 }
 
-/// The value of a member.
+/// The value of the member whose name is `step`. It is an error if the object has several.
 fn member(
     text: &[u8],
     hasher: &RandomState,

@@ -1,8 +1,8 @@
-//! Lets a long computation yield its CPU to other threads.
+//! Lets a thread that parses or hashes a large body yield its CPU regularly, so that small requests do not wait for it.
 //!
-//! A thread that wakes up on a busy CPU may have to wait for the scheduler's next tick, often 4 ms.
-//! Computing at a lower priority would shorten that too, but on a busy gateway the computation
-//! would then starve.
+//! The parsers call `step` in their loops. Without that, a thread that wakes up on a busy CPU may have to wait for
+//! the scheduler's next tick, often 4 ms. Computing at a lower priority would shorten that too, but on a busy gateway
+//! the computation would then starve.
 //!
 //! Measured beside 1 MB of JSON: without this, the 99th percentile of small requests is 2.1 times as high.
 
@@ -31,8 +31,8 @@ pub fn yielding<T>(work: impl FnOnce() -> T) -> T {
         }
     }
     let _restore = Restore(STEPS_LEFT.replace(STEPS));
-    // This thread may have preempted the one that woke it.
-    offer();
+    // Yield once at the start, because this thread may have preempted the one that woke it.
+    yield_if_due();
     work()
 }
 
@@ -41,13 +41,13 @@ pub fn yielding<T>(work: impl FnOnce() -> T) -> T {
 pub(crate) fn step() {
     match STEPS_LEFT.get() {
         0 => {}
-        1 => offer(),
+        1 => yield_if_due(),
         left => STEPS_LEFT.set(left - 1),
     }
 }
 
 #[cold]
-fn offer() {
+fn yield_if_due() {
     STEPS_LEFT.set(STEPS);
     let offered = Instant::now();
     if TURN_ENDS.get().is_none_or(|end| offered >= end) {
@@ -56,7 +56,8 @@ fn offer() {
     }
 }
 
-/// A turn lasts at least as long as the wait before it, so yielding takes at most half of the time.
+/// When to yield next, after a yield that began at `offered` and returned at `back`. The thread runs at least as long
+/// as it has just waited, so yielding takes at most half of the time.
 fn end_of_turn(offered: Instant, back: Instant) -> Instant {
     back + TURN.max(back - offered)
 }

@@ -1,5 +1,5 @@
-//! The cache of compiled code: whole components for a restart, and single functions for a component
-//! that is similar to an earlier one.
+//! The cache of the machine code that plugins compile to. It keeps whole components (WebAssembly files) for a restart,
+//! and single functions for a component that is similar to an earlier one.
 //!
 //! **The cache files hold machine code, and only their HMAC protects the process.** Neither wasmtime
 //! nor Cranelift checks the code. Whoever can forge a file can run code in the gateway.
@@ -13,7 +13,8 @@
 //! incremental cache) save only about half of the time, because each is still translated to find
 //! its key. They are in one file for each component and engine:
 //! `{component's SHA-256}-{engine's hash}.functions`. While a component is loading, its functions
-//! are also in memory, with or without a directory. So its snapshot (see `snapshot`) reuses them.
+//! are also in memory, with or without a directory. So its snapshot, a copy of the component with the state that it
+//! has after `configure` (see `snapshot`), reuses them.
 //!
 //! A new build of a plugin shares most functions with the previous one. After
 //! [`Host::reuse_functions_of`](crate::Host::reuse_functions_of), only changed ones are compiled.
@@ -205,6 +206,7 @@ pub(crate) struct Functions {
 
 #[derive(Default)]
 struct CompileState {
+    /// The functions that were compiled, because no cache file had them.
     functions: HashMap<FunctionKey, Vec<u8>>,
     /// The functions that came from the previous build.
     borrowed: HashSet<FunctionKey>,
@@ -254,8 +256,9 @@ impl Drop for Functions {
     fn drop(&mut self) {
         let state = self.state.get_mut();
         let Some(file) = &self.file else { return };
-        // A function's cache key can differ when the compiler's worker took the function before it
-        // from the cache. So one in eight is new in the second run, and hardly any later.
+        // Do not rewrite the file for a few new functions. A function's cache key can differ if the compiler's worker
+        // has taken the previous function from the cache. So one in eight is new in the second run, and hardly any
+        // in later runs.
         let is_up_to_date =
             state.borrowed.is_empty() && state.functions.len() <= state.requested / MISSING_ONE_IN;
         if is_up_to_date || !state.has_succeeded {

@@ -15,9 +15,9 @@ use wasmparser::{
     ComponentTypeRef, FunctionBody, Instance, Operator, Parser, Payload,
 };
 
-/// Instances that a component may consist of. Python brings a hundred.
+/// The most instances that a component may consist of. A Python plugin has about a hundred.
 const INSTANCES_MAX: u64 = 1000;
-/// Locals times branches of one function. The largest of Python has 77,000.
+/// The highest cost of one function: its locals times its branches. The largest in a Python plugin has 77,000.
 const COST_MAX: u64 = 4_000_000;
 /// The same for all functions together.
 const TOTAL_COST_MAX: u64 = 40_000_000;
@@ -110,6 +110,7 @@ fn instances(bytes: &[u8]) -> wasmparser::Result<Option<u64>> {
 /// What one section adds to the innermost level.
 fn read(payload: &Payload<'_>, levels: &[Level]) -> wasmparser::Result<Option<Level>> {
     let mut found = Level::default();
+    // How many instances the component `index` creates, in the level that is `outwards` levels out from this one.
     let lookup = |found: &Level, outwards: u32, index: u32| {
         let level = levels.iter().nth_back(outwards as usize)?;
         let here = if outwards == 0 { found.components.as_slice() } else { &[] };
@@ -173,9 +174,9 @@ fn read(payload: &Payload<'_>, levels: &[Level]) -> wasmparser::Result<Option<Le
     Ok(Some(found))
 }
 
-/// Locals times branches: the compiler follows every local through every branch. In a `try_table`,
-/// each call is a branch too. It also lists the locals that hold references wherever garbage may be
-/// collected.
+/// Estimates the work to compile a function as locals times branches, because the compiler follows every local
+/// through every branch. In a `try_table`, each call is a branch too. The compiler also lists the locals that hold
+/// references at each place where garbage may be collected, so references times such places is added.
 fn cost(body: &FunctionBody<'_>) -> wasmparser::Result<u64> {
     let mut locals = 0_u64;
     let mut references = 0_u64;

@@ -1,4 +1,7 @@
-//! The directory of the compile cache: reads, writes and authenticates its files.
+//! Reads and writes the files of the compile cache, which hold the machine code of plugins.
+//!
+//! Whoever can forge such a file can run code in the gateway. So each file begins with an HMAC of its name and its
+//! content, and a file whose HMAC is wrong is ignored.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
@@ -26,7 +29,7 @@ pub struct CompileCache {
     pub secret: Vec<u8>,
 }
 
-/// Statistics of the cache since the start.
+/// Statistics of the cache since startup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CacheCounts {
     /// Components that came from the disk: whole, or at least half of their functions.

@@ -1,7 +1,8 @@
-//! Removes unused data segments from a snapshot.
+//! Removes unused data segments from a plugin's *snapshot*: the copy of its component that has the state after
+//! `configure`. This makes new instances start faster.
 //!
-//! Wizer replaces each data segment of the original with an empty passive one, so that their indices stay valid.
-//! Wasmtime sets up every passive segment for every instance, and a Go plugin has more than 30,000.
+//! Wizer, which takes the snapshot, replaces each data segment of the original with an empty passive one, so that their
+//! indices stay valid. Wasmtime sets up every passive segment for every instance, and a Go plugin has more than 30,000.
 
 #![allow(clippy::wildcard_enum_match_arm, reason = "most sections do not matter here")]
 

@@ -1,4 +1,6 @@
-//! The settings of the wasmtime engine, each with its reason.
+//! Configures the wasmtime engine that compiles and runs plugins (its *guests*), and gives the reason for each setting.
+//!
+//! It compiles with Cranelift. With `Limits::hurries` it uses Winch, which compiles faster and gives slower code.
 
 use wasmtime::{
     Collector, Config, Enabled, Engine, InstanceAllocationStrategy, OptLevel,
@@ -14,8 +16,8 @@ const CORE_INSTANCES_PER_COMPONENT: u32 = 128;
 const MEMORIES_PER_COMPONENT: u32 = 3;
 const TABLES_PER_COMPONENT: u32 = 8;
 
-/// How much of a memory and of a table is reset by overwriting it. The rest goes back to the kernel, which stalls the
-/// other threads of the process, and costs the next instance a fault for each page.
+/// How much of a memory and of a table is reset for the next instance by overwriting it. The rest goes back to the
+/// kernel, which stalls the other threads of the process, and costs the next instance a fault for each page.
 struct ResidentBytes {
     memory: usize,
     table: usize,
@@ -57,7 +59,7 @@ fn config(limits: &Limits) -> Config {
         // The interface is synchronous. Support for concurrent guests doubles the cost of a
         // call that is otherwise one microsecond.
         .concurrency_support(false)
-        // The same request must give the same key on every processor.
+        // The same request must give the same key on every CPU.
         .cranelift_nan_canonicalization(true)
         .relaxed_simd_deterministic(true)
         // For guests with garbage collection or exceptions. The heap grows through the limiter of
@@ -109,8 +111,8 @@ fn pool(limits: &Limits) -> PoolingAllocationConfig {
     let mut pool = PoolingAllocationConfig::new();
     pool.total_component_instances(instances)
         .total_core_instances(instances.saturating_mul(CORE_INSTANCES_PER_COMPONENT))
-        // A garbage-collected heap takes one of these. Such guests have one memory besides, and
-        // a fourth slot for each instance would exceed the address space of some machines.
+        // A garbage-collected heap takes one of these memory slots. It gets no extra slot: such guests have only one
+        // other memory, and a fourth slot for each instance would exceed the address space of some machines.
         .total_memories(instances.saturating_mul(MEMORIES_PER_COMPONENT))
         .total_tables(instances.saturating_mul(TABLES_PER_COMPONENT))
         .total_stacks(instances)

@@ -1,4 +1,5 @@
-//! The format of a compile cache file. Its thousands of functions share one allocation.
+//! The format of the cache files that hold a plugin's compiled functions: a sequence of keys and machine code, each
+//! after its length. A file is read into one buffer, so that its thousands of functions share one allocation.
 
 use std::collections::HashMap;
 use std::ops::Range;

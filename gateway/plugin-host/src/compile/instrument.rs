@@ -1,4 +1,6 @@
-//! Instruments components with wizer, so that the state of an instance can be snapshotted.
+//! Takes a *snapshot* of a plugin with wizer: a copy of its component that starts with the state of a running instance.
+//!
+//! First the component is *instrumented*: it gets *accessors*, exported functions that read its memories and globals.
 //!
 //! A toolchain that needs WASI nests the plugin in an outer component, beside a component that
 //! stubs WASI. Wizer handles only a *leaf*: a component with modules of its own. So each leaf is
@@ -63,8 +65,8 @@ impl<'a> Instrumented<'a> {
         snapshot_check::check(component)?;
         let wizer = Wizer::new();
         let mut leaves = Vec::new();
-        let (root, changed) = instrument(&wizer, &mut leaves, component, DEPTH_MAX)?;
-        Ok((Self { wizer, leaves, root }, changed))
+        let (root, instrumented) = instrument(&wizer, &mut leaves, component, DEPTH_MAX)?;
+        Ok((Self { wizer, leaves, root }, instrumented))
     }
 
     /// The original component, initialised with the state of an instance of the instrumented one.
@@ -85,6 +87,8 @@ impl<'a> Instrumented<'a> {
     }
 }
 
+/// Instruments all leaves in `component`, and appends them to `leaves`. Returns the component's structure and its new
+/// bytes. `depth` is how many more levels of nesting are allowed.
 fn instrument<'a>(
     wizer: &Wizer,
     leaves: &mut Vec<ComponentContext<'a>>,
@@ -93,9 +97,9 @@ fn instrument<'a>(
 ) -> Result<(Node<'a>, Vec<u8>), String> {
     let Some(layout) = Layout::of(component)? else {
         let result = wizer.instrument_component(component);
-        let (leaf, changed) = result.map_err(|error| format!("{error:#}"))?;
+        let (leaf, instrumented) = result.map_err(|error| format!("{error:#}"))?;
         leaves.push(leaf);
-        return Ok((Node::Leaf(leaves.len() - 1), changed));
+        return Ok((Node::Leaf(leaves.len() - 1), instrumented));
     };
     let depth = depth.checked_sub(1).ok_or("its components are nested too deeply")?;
     let mut sections = Vec::new();
@@ -115,8 +119,8 @@ fn instrument<'a>(
             let kind = ComponentExportKind::Instance;
             let number = layout.instances + aliases.len();
             aliases.alias(Alias::InstanceExport { instance, kind, name: &node.access(leaf) });
-            let outside = Node::Composed(Vec::new()).access(leaf);
-            exports.export(outside.as_str(), kind, number, None);
+            let export_name = Node::Composed(Vec::new()).access(leaf);
+            exports.export(export_name.as_str(), kind, number, None);
         }
         sections.push((raw, Some(node)));
     }

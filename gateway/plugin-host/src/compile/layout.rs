@@ -1,4 +1,7 @@
-//! Parses the sections of a component, for the code that rewrites it.
+//! Splits a WebAssembly component into its sections, for the code that rewrites plugins: `instrument`,
+//! `data_segments` and `static_link`.
+//!
+//! `Layout` also finds the nested components that have state (those that contain modules), and their instances.
 
 #![allow(clippy::wildcard_enum_match_arm, reason = "most sections do not matter here")]
 

@@ -1,8 +1,9 @@
-//! Whole compiled components in the compile cache, so that a restart compiles nothing.
+//! Keeps the machine code of whole plugin components in the compile cache, so that a restart compiles nothing.
 //!
-//! A file is named after the exact bytes that were compiled. So an instrumented component and each
-//! of its snapshots have their own. A snapshot holds the plugin's configuration, and only the
-//! gateway's user may read these files. `compile_cache` says what protects them.
+//! A plugin is compiled in several forms: instrumented so that its state can be read, and as a *snapshot* of that state
+//! after `configure`. A file is named after the exact bytes that were compiled, so each form has its own. A snapshot
+//! holds the plugin's configuration, so only the gateway's user may read these files. `compile_cache` says what
+//! protects them against forgery.
 
 use oncegate_core::hex;
 use sha2::{Digest, Sha256};

@@ -1,4 +1,5 @@
-//! Checks whether a component can be snapshotted.
+//! Checks whether a *snapshot* can be taken of a plugin: a copy of its component that starts with the state of a
+//! running instance, so that new instances need not run `configure` again.
 //!
 //! A snapshot holds only the memories and globals of the modules, so an instance must have no other
 //! state.
@@ -30,6 +31,7 @@ pub(crate) fn check(component: &[u8]) -> Result<(), String> {
             return Err(problem.into());
         }
     }
+    // A resource can have been created only if some module imports `resource.new`.
     match scanner.resource_constructors.is_disjoint(&scanner.imported) {
         true => Ok(()),
         false => Err(RESOURCES.into()),
@@ -119,7 +121,7 @@ impl<'a> SnapshotScanner<'a> {
         &mut self.functions[last]
     }
 
-    /// Functions reach modules as members of such an instance.
+    /// Notes the names under which this instance exports `resource.new`. Modules import functions from such instances.
     fn name_functions(&mut self, instance: Instance<'a>) {
         let Instance::FromExports(exports) = instance else { return };
         for export in exports {

@@ -42,6 +42,7 @@ fn link(bytes: &[u8]) -> LinkResult<Vec<u8>> {
     component::rewrite(bytes, 0)
 }
 
+/// Whether a module fills many entries of a table that it does not define itself, as a dynamic library does.
 fn has_libraries(component: &[u8]) -> bool {
     let mut has_own_table = false;
     Parser::new(0).parse_all(component).map_while(Result::ok).any(|payload| match payload {
@@ -51,7 +52,7 @@ fn has_libraries(component: &[u8]) -> bool {
         }
         Payload::ElementSection(segments) if !has_own_table => {
             segments.into_iter().map_while(Result::ok).any(|segment| {
-                matches!(segment.items, ElementItems::Functions(all) if all.count() >= LIBRARY_ELEMENTS_MIN)
+                matches!(segment.items, ElementItems::Functions(functions) if functions.count() >= LIBRARY_ELEMENTS_MIN)
             })
         }
         _ => false,

@@ -1,8 +1,8 @@
-//! Canonical text as it is kept in memory.
+//! The *compact text*: the form in which canonical JSON is kept in memory until it is hashed.
 //!
-//! The text of a value can be far longer than the value: `NaN` becomes a digest of 65 bytes, and `1e20` has
-//! 21 digits. Such a value is kept as a *token*, and expanded while the text is hashed. So no document needs
-//! much more than twice its bytes.
+//! The canonical text of a value can be far longer than the value. `1e20` has 21 digits. `NaN` is *opaque* (it has no
+//! canonical form), and so becomes a digest of 65 bytes. Such a value is kept as a short *token*, and expanded while
+//! the text is hashed. So no document needs much more than twice its bytes. All other text is canonical already.
 //!
 //! A token is [`MARK`], its [`Kind`], the length of its payload in one byte, and the payload.
 
@@ -16,7 +16,7 @@ use super::flaw::Flaw;
 use super::{number, string};
 use crate::body::yielding;
 
-/// Canonical text has no control characters.
+/// The first byte of a token. It occurs nowhere in plain text, because canonical text has no control characters.
 pub(super) const MARK: u8 = 0;
 const HEAD_BYTES: usize = 3;
 /// The size of a digest, which replaces any longer payload.
@@ -29,13 +29,14 @@ const OPAQUE_TEXT_BYTES: usize = 65;
 pub(super) enum Kind {
     /// An opaque value, as it was written.
     Written(Flaw),
-    /// The compact text of the values that make an opaque value.
+    /// The compact text of an array of the values that make up an opaque value, such as those of a repeated field.
     Values(Flaw),
     /// The digest of an opaque value.
     Digest(Flaw),
     /// A number, as it was written.
     Number,
-    /// The position of an object in a second buffer. Only an unfinished text has these: see `members`.
+    /// The position of a large object in the buffer `moved`, where `members` has sorted it. Such tokens exist only
+    /// while the document is being written.
     Moved,
 }
 
@@ -101,6 +102,7 @@ impl<'a> Token<'a> {
     /// The token with which `text` begins.
     pub(super) fn read(text: &'a [u8]) -> Self {
         const FLAWS: [Flaw; 4] = [Flaw::Unwritable, Flaw::TooDeep, Flaw::Repeated, Flaw::NotJson];
+        // The inverse of `code` in `push`: the quotient by 4 is the kind, and the remainder is the flaw.
         let flaw = FLAWS[usize::from(text[1] % 4)];
         let kinds = [
             Kind::Written(flaw),
@@ -113,7 +115,7 @@ impl<'a> Token<'a> {
         Self { kind: kinds[usize::from(text[1] / 4)], payload }
     }
 
-    /// Its bytes in the compact text.
+    /// How many bytes it takes in the compact text.
     pub(super) fn size(self) -> usize {
         HEAD_BYTES + self.payload.len()
     }
@@ -193,8 +195,8 @@ pub(super) fn opaque_array<'a>(
     (Kind::Digest(flaw), digest.into())
 }
 
-/// Appends a reference to `position` in the second buffer. It is too long to become part of another
-/// token's payload, where [`inline_moved`] would not find it.
+/// Appends a reference to `position` in the buffer `moved`. The token is padded, so that it is too long to become
+/// part of another token's payload, where [`inline_moved`] would not find it.
 pub(super) fn push_moved(position: Range<usize>, out: &mut Vec<u8>) {
     let mut payload = [position.start.to_le_bytes(), position.end.to_le_bytes()].concat();
     payload.resize(PAYLOAD_BYTES_MAX, 0);
@@ -217,8 +219,9 @@ pub(super) fn inline_moved(text: &[u8], moved: &[u8], out: &mut Vec<u8>) {
 
 /// Whether two compact texts have the same canonical text.
 pub(super) fn is_same(left: &[u8], right: &[u8], moved: &[u8]) -> bool {
-    let of = |text| digest(Flaw::Repeated, |sink| expand(text, moved, sink));
-    left == right || (left.contains(&MARK) || right.contains(&MARK)) && of(left) == of(right)
+    let digest_of = |text| digest(Flaw::Repeated, |sink| expand(text, moved, sink));
+    left == right
+        || (left.contains(&MARK) || right.contains(&MARK)) && digest_of(left) == digest_of(right)
 }
 
 /// The position of the comma or bracket after the item or member at `at`.

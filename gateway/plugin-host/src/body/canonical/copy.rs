@@ -1,4 +1,7 @@
-//! Appends short pieces without a call of `memcpy`, which takes longer than the copy, above all in musl.
+//! Fast appends of short byte strings, for the writer of canonical JSON.
+//!
+//! A copy of variable length calls `memcpy`, and for a short piece the call takes longer than the copy, above all in
+//! musl. So these functions copy a block of fixed size, which needs no call, and then truncate the output.
 
 /// The bytes after a piece that [`append`] may read, and write to the spare capacity.
 pub(super) const SLACK_BYTES: usize = 128;

@@ -1,6 +1,7 @@
-//! A document as its canonical text, in which values are found and left out.
+//! A parsed JSON document, in which values can be looked up or removed by JSON pointer.
 //!
-//! A large array or object is indexed when a pointer first leads through it, with four bytes for each
+//! There is no tree. The document is held as its canonical text, in the form that `compact` describes, and a lookup
+//! scans that text. A large array or object is indexed when a pointer first leads through it, with four bytes for each
 //! child. A thousand pointers into one batch therefore cost as much as one.
 
 use std::collections::BTreeMap;
@@ -19,7 +20,7 @@ pub(crate) struct Json {
     compact: Vec<u8>,
     /// Why [`Json::parse`] refuses the document, if it does.
     pub(crate) strict_error: Option<JsonError>,
-    /// Where the children of an array or object begin in it, by its address.
+    /// For each indexed array or object, by its address in `compact`: the offsets at which its children begin.
     indexed: Mutex<BTreeMap<usize, Vec<u32>>>,
 }
 
@@ -42,7 +43,8 @@ impl Json {
         Text(&self.compact)
     }
 
-    /// The value at a pointer, or the opaque value that may hide it.
+    /// The value at a pointer. If the pointer leads into a value that was not read (it is nested too deeply, or its
+    /// field is repeated), this returns that whole opaque value, because the wanted one may be inside it.
     pub(crate) fn at(&self, pointer: &Pointer) -> Option<Text<'_>> {
         pointer.steps().try_fold(self.root(), |parent, step| {
             match parent.0.len() >= INDEXED_BYTES_MIN && matches!(parent.0[0], b'[' | b'{') {
@@ -67,6 +69,7 @@ impl Json {
         let starts = indexed
             .entry(parent.0.as_ptr().addr())
             .or_insert_with(|| parent.children().map(|child| child.start as u32).collect());
+        // The fields of a canonical object are sorted by name, so a binary search finds one.
         let by_name = |start: &u32| string::compare_with(&parent.0[*start as usize + 1..], step);
         let index = item.or_else(|| starts.binary_search_by(by_name).ok())?;
         let start = *starts.get(index)? as usize;
@@ -99,6 +102,7 @@ fn split_member(member: &[u8]) -> (&[u8], Text<'_>) {
     (name, Text(value))
 }
 
+/// Appends `parent` without the values at `paths`, which are relative to it.
 fn push_without(parent: Text<'_>, paths: &[&[Box<str>]], out: &mut Vec<u8>) {
     let ([opener @ (b'[' | b'{'), .., closer], [_, ..]) = (parent.0, paths) else {
         return out.extend_from_slice(parent.0);
@@ -116,6 +120,7 @@ fn push_without(parent: Text<'_>, paths: &[&[Box<str>]], out: &mut Vec<u8>) {
         let steps = paths.iter().filter_map(|path| path.split_first());
         let deeper: Vec<_> =
             steps.filter(|(step, _)| leads_here(step)).map(|(_, rest)| rest).collect();
+        // An empty rest means that a path ends at this child, so the child is left out.
         if deeper.iter().all(|rest| !rest.is_empty()) {
             if out.len() > start {
                 out.push(b',');

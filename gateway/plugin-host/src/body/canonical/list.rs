@@ -1,4 +1,8 @@
-//! The text of an array with only chosen values of each item, or with its items sorted.
+//! The canonical text of a JSON array, reduced to chosen values of each item, and sorted if its order does not matter.
+//!
+//! With this, a key can depend on the `sku` and `quantity` of each item in a cart, in any order. Each item becomes a
+//! *row*: with the pointers `/sku` and `/quantity`, `{"sku":"a","quantity":2,"note":"x"}` becomes `[["a"],[2]]`. Rows
+//! are kept in the form that `compact` describes.
 
 use std::cmp::Ordering;
 
@@ -7,7 +11,7 @@ use super::document::child;
 use super::pointer::Pointer;
 use crate::body::yielding;
 
-/// Follows each row. Canonical text has no control characters.
+/// Ends each row. It cannot be mistaken for text, because canonical text has no control characters.
 const END: u8 = 1;
 
 pub(crate) struct List {
@@ -18,17 +22,18 @@ pub(crate) struct List {
 }
 
 impl List {
-    /// Without `each`, the whole items count. `None` if `array` is no array, or its rows exceed 4 GiB.
+    /// `each` points to the chosen values within an item. If it is empty, the whole items count. Unless `is_ordered`,
+    /// the rows are sorted. `None` if `array` is no array, or its rows exceed 4 GiB.
     pub(crate) fn new(array: Text<'_>, each: &[Pointer], is_ordered: bool) -> Option<Self> {
         let mut starts = Vec::with_capacity(array.items()?.count());
         let mut rows = Vec::new();
         push_row(Text(b"null"), each, &mut rows);
-        let shared = rows.len();
+        let shared_row_end = rows.len();
         rows.reserve(array.0.len());
         for item in array.items()? {
             let mut start = rows.len();
             push_row(item, each, &mut rows);
-            if rows[start..] == rows[..shared] {
+            if rows[start..] == rows[..shared_row_end] {
                 rows.truncate(start);
                 start = 0;
             }
@@ -43,6 +48,7 @@ impl List {
 
     /// The length of the canonical text.
     pub(crate) fn length(&self) -> usize {
+        // The rows, the commas between them, and two brackets.
         self.texts().map(Text::length).sum::<usize>() + self.starts.len().max(1) + 1
     }
 
@@ -87,13 +93,13 @@ fn push_row(item: Text<'_>, each: &[Pointer], rows: &mut Vec<u8>) {
 fn compare(mut left: &[u8], mut right: &[u8]) -> Ordering {
     yielding::step();
     loop {
-        let same = match (left[0], right[0]) {
+        let equal_bytes = match (left[0], right[0]) {
             (MARK, MARK) if first_unit(left) == first_unit(right) => first_unit(left).len(),
             (MARK, _) | (_, MARK) => return expanded(left).cmp(expanded(right)),
             (one, other) if one != other || one == END => return one.cmp(&other),
             _ => 1,
         };
-        (left, right) = (&left[same..], &right[same..]);
+        (left, right) = (&left[equal_bytes..], &right[equal_bytes..]);
     }
 }
 

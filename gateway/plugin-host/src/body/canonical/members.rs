@@ -1,7 +1,8 @@
-//! Sorts the members of an object whose text has been written.
+//! Sorts the members (fields) of a JSON object by name, as canonical JSON requires.
 //!
-//! They are copied to a second buffer in their order. A small object is then copied back. A large one stays
-//! there until the document ends, or each object around it would copy it again.
+//! `writer` first appends them to its output `out` in the order of the body. At the end of the object, they are copied
+//! in sorted order to a second buffer, `moved`. A small object is then copied back. A large one stays there until the
+//! document ends, and `out` gets a reference to it. Otherwise each object around it would copy it again.
 
 use std::cmp::Ordering;
 
@@ -18,7 +19,7 @@ const FEW_MEMBERS_MAX: usize = 20;
 /// The position of `"name":value,` in the text.
 #[derive(Clone, Copy)]
 pub(super) struct Member {
-    /// See [`string::sort_key`].
+    /// The first eight bytes of the name as a number, which decides most comparisons. See [`string::sort_key`].
     pub(super) key: u64,
     pub(super) start: u32,
     pub(super) end: u32,
@@ -28,6 +29,7 @@ pub(super) struct Member {
 #[inline(never)]
 pub(super) fn close(members: &mut [Member], out: &mut Vec<u8>, moved: &mut Vec<u8>) -> bool {
     if members.is_sorted_by(|left, right| left.compare(right, out).is_lt()) {
+        // Already sorted: only replace the last comma.
         out.pop();
         out.push(b'}');
         return false;
@@ -35,6 +37,7 @@ pub(super) fn close(members: &mut [Member], out: &mut Vec<u8>, moved: &mut Vec<u
     let start = members[0].start as usize;
     let moved_start = moved.len();
     let is_repeated = has_repeated(members, out);
+    // With this padding, `append` can copy a block of fixed size for the last members too.
     out.extend_from_slice(&[0; SLACK_BYTES]);
     moved.reserve(out.len() - start);
     if is_repeated {
@@ -80,7 +83,8 @@ impl Member {
     }
 }
 
-/// Sorts the usual object: few members, whose keys differ. Returns whether it was such an object.
+/// An insertion sort for the usual object: few members, whose sort keys all differ. Returns `false` for any other
+/// object, which then needs `sort`.
 #[inline(always)]
 fn sort_few(members: &mut [Member]) -> bool {
     members.len() <= FEW_MEMBERS_MAX
@@ -95,7 +99,8 @@ fn sort_few(members: &mut [Member]) -> bool {
         })
 }
 
-/// Returns whether a name is repeated. Its members keep their order; a stable sort would need more memory.
+/// Sorts any object, and returns whether a name is repeated. Members with the same name are ordered by position,
+/// because a stable sort would need more memory.
 #[inline(never)]
 fn sort(members: &mut [Member], out: &[u8]) -> bool {
     members.sort_unstable_by_key(|member| member.key);
@@ -108,8 +113,8 @@ fn sort(members: &mut [Member], out: &[u8]) -> bool {
     members.windows(2).any(|pair| pair[0].compare(&pair[1], out).is_eq())
 }
 
-/// Different values of one name become one opaque value, in which their order counts: some parsers take
-/// the first, and others the last.
+/// Appends one member for all of `named`, which have the same name. If their values differ, they become one opaque
+/// value (a digest), in which their order counts: some parsers take the first, and others the last.
 #[cold]
 fn push_once(named: &[Member], out: &[u8], moved: &mut Vec<u8>) {
     yielding::step();

@@ -1,10 +1,14 @@
-//! The canonical text of a number.
+//! Gives each JSON number one canonical text, so that `1`, `1.0` and `1e0` have the same hash.
+//!
+//! The text is that of ECMAScript, as in RFC 8785, if it has exactly the number's value. Otherwise all digits are
+//! kept, so that two different numbers never get the same text.
 
 /// A number of up to 15 bytes, and what follows it. A double holds every number with so few digits.
 pub(super) type NumberWindow = [u8; 16];
 
-/// The usual number is short and has no exponent. It only loses the zeros at the end of its fraction.
-/// Returns its length without and with them. `first` is the position of its first digit.
+/// The fast path for a short number without an exponent, whose canonical text only lacks the zeros at the end of its
+/// fraction. Returns the lengths of the canonical and the written text: `(3, 4)` for `1.50`. `None` if the number needs
+/// `text`, or is invalid. `first` is the position of its first digit: 1 after a minus sign, and otherwise 0.
 #[inline(always)]
 pub(super) fn short(window: &NumberWindow, first: usize) -> Option<(usize, usize)> {
     let is_below_one = window[first] == b'0';
@@ -13,19 +17,19 @@ pub(super) fn short(window: &NumberWindow, first: usize) -> Option<(usize, usize
         end += 1;
     }
     let point = end;
-    let mut kept = end;
+    let mut canonical_end = end;
     if window[point] == b'.' {
         end += 1;
         while let digit @ b'0'..=b'9' = *window.get(end)? {
             end += 1;
-            kept = if digit == b'0' { kept } else { end };
+            canonical_end = if digit == b'0' { canonical_end } else { end };
         }
     }
     // -0 is written as 0, and a number below a millionth with an exponent.
-    let is_rewritten =
-        is_below_one && (first == 1 && kept == point || window[point..].starts_with(b".000000"));
+    let is_rewritten = is_below_one
+        && (first == 1 && canonical_end == point || window[point..].starts_with(b".000000"));
     (end != point + 1 && !matches!(window[end], b'e' | b'E') && !is_rewritten)
-        .then_some((kept, end))
+        .then_some((canonical_end, end))
 }
 
 /// The final text of a number token. `None` if its exponent has more than 64 bits.
@@ -65,12 +69,12 @@ impl Decimal {
             None => (false, mantissa),
         };
         let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-        let all = [whole, fraction].concat();
-        if all.is_empty() || !all.bytes().all(|byte| byte.is_ascii_digit()) {
+        let all_digits = [whole, fraction].concat();
+        if all_digits.is_empty() || !all_digits.bytes().all(|byte| byte.is_ascii_digit()) {
             return None;
         }
-        let significant = all.trim_end_matches('0');
-        let dropped = all.len() - significant.len();
+        let significant = all_digits.trim_end_matches('0');
+        let dropped = all_digits.len() - significant.len();
         let exponent = exponent
             .checked_sub(i64::try_from(fraction.len()).ok()?)?
             .checked_add(i64::try_from(dropped).ok()?)?;

@@ -1,4 +1,4 @@
-//! JSON pointers.
+//! Parses JSON pointers such as `/items/0/sku`, with which plugins select a value in a body.
 
 /// A JSON pointer (RFC 6901): where in a document. The empty one is the whole document.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

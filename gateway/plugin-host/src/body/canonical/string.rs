@@ -1,11 +1,12 @@
-//! Strings: their escapes, and the order of names.
+//! Strings in canonical JSON: normalises their escapes, and orders field names as RFC 8785 requires.
 //!
-//! Most of a body is plain text in strings, so that is read eight bytes at a time.
+//! Most of a body is plain text in strings, so that is read eight bytes at a time, as one `u64` *word*.
 
 use std::cmp::Ordering;
 
 use super::copy::append_of;
 
+/// A word with 1 in each byte. Multiplied by a byte, it has that byte eight times.
 const ONES: u64 = u64::from_le_bytes([1; 8]);
 const HIGH_BITS: u64 = ONES * 0x80;
 
@@ -36,7 +37,8 @@ pub(super) fn short_length(window: &StringWindow) -> Option<usize> {
     }
 }
 
-/// Skips the content of a string for as long as it is canonical already. Any `\u` ends that.
+/// Skips the content of a string for as long as it is canonical already, and returns the position where that ends.
+/// It stops at the closing quote, at a control character, and at `\/`, `\u` or an invalid escape.
 pub(super) fn skip_canonical(text: &[u8], mut at: usize) -> usize {
     loop {
         while let Some(word) = word_at(text, at) {
@@ -130,7 +132,8 @@ pub(super) fn short_sort_key(window: &StringWindow, length: usize) -> Option<u64
     (key & HIGH_BITS == 0).then_some(key.swap_bytes())
 }
 
-/// UTF-16 orders as UTF-8 does, except that U+E000 to U+FFFF come last.
+/// Maps a byte of UTF-8 so that bytes compare in the order of UTF-16. The orders differ only for U+E000 to U+FFFF,
+/// which come last in UTF-16. In UTF-8 those begin with 0xEE or 0xEF, so these two are moved above all other bytes.
 fn rank(byte: u8) -> u8 {
     if matches!(byte, 0xee | 0xef) { byte + 0x10 } else { byte }
 }

@@ -1,7 +1,10 @@
-//! Reads JSON and writes its compact canonical text, in one pass.
+//! The JSON parser that turns a body into its canonical text in one pass, in the form that `compact` describes.
 //!
-//! Each method takes the position of what it reads, and returns the position after it. `None` ends the
-//! reading. Stored records depend on every byte of the result, and on which error comes first.
+//! Each method takes the position of what it reads, and returns the position after it. `None` means an error, and ends
+//! the reading. Keys and fingerprints of stored records depend on every byte of the result, and on which error comes
+//! first, so neither may change.
+//!
+//! Strings, numbers and members each have an inlined fast path for the usual case, and a method `any_…` for the rest.
 
 use super::copy::{SLACK_BYTES, append, append_of};
 use super::flaw::{DEPTH_MAX, Flaw, JsonError};
@@ -12,11 +15,12 @@ use crate::json_scanner::{Scanner, is_space};
 
 /// Positions in the text have 32 bits. The highest `max_body` is far below this.
 const DOCUMENT_BYTES_MAX: usize = 1 << 30;
-/// Members of all open objects in a usual document, and in one that is taken for very wide.
+/// The initial capacity of `Writer::members`.
 const MEMBERS_USUAL: usize = 32;
+/// From this many members on, a document counts as very wide, and steps are taken to limit its memory.
 const MEMBERS_WIDE: usize = 4096;
-/// From this size on, both buffers begin with room for the worst shape. Capacity that is not used takes no
-/// memory, but each step of growth would leave a copy.
+/// From this size of the input on, `out` and `moved` begin with enough capacity for the worst case. Capacity that is
+/// not used takes no memory, but each step of growth would leave a copy.
 const LARGE_BYTES_MIN: usize = 1 << 20;
 
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
@@ -28,16 +32,18 @@ const NOT_FINITE: [&[u8]; 3] = [b"NaN", b"Infinity", b"-Infinity"];
 /// the real name.
 const UNWRITABLE_NAME: &[u8] = "\"\u{fffd}\":".as_bytes();
 
-/// Without `KEEPS`, it only checks the text: `out` then has just the names of the open objects.
+/// `KEEPS` says whether the output is kept. If not, the writer only validates the text, and `out` has just the field
+/// names of the open objects, which are needed to find a repeated name.
 struct Writer<'a, const KEEPS: bool> {
     text: &'a [u8],
     /// Whether all of `text` is UTF-8. If not, each string is checked.
     is_utf_8: bool,
+    /// Whether a value without a canonical form becomes an opaque value (a digest), instead of ending the reading.
     is_lenient: bool,
-    /// Why the first flaw is no strict JSON.
+    /// The error for the first flaw, at which a strict reading stops.
     error: Option<JsonError>,
     out: Vec<u8>,
-    /// See `members`.
+    /// The second buffer, in which the module `members` sorts objects.
     moved: Vec<u8>,
     /// The members of all open objects.
     members: Vec<Member>,
@@ -73,7 +79,7 @@ pub(crate) fn is_flawless(text: &[u8]) -> bool {
 
 impl<'a, const KEEPS: bool> Writer<'a, KEEPS> {
     fn new(text: &'a [u8], is_lenient: bool) -> Self {
-        let (out, moved) = match text.len() {
+        let (out_bytes, moved_bytes) = match text.len() {
             _ if !KEEPS => (0, 0),
             bytes @ ..LARGE_BYTES_MIN => (bytes, bytes + 2 * SLACK_BYTES),
             bytes => (2 * bytes, 2 * bytes),
@@ -84,8 +90,8 @@ impl<'a, const KEEPS: bool> Writer<'a, KEEPS> {
             is_utf_8: encoding_rs::Encoding::utf8_valid_up_to(text) == text.len(),
             is_lenient,
             error: None,
-            out: Vec::with_capacity(out + 2 * SLACK_BYTES),
-            moved: Vec::with_capacity(moved),
+            out: Vec::with_capacity(out_bytes + 2 * SLACK_BYTES),
+            moved: Vec::with_capacity(moved_bytes),
             members: Vec::with_capacity(MEMBERS_USUAL),
         }
     }
@@ -172,7 +178,8 @@ impl<'a, const KEEPS: bool> Writer<'a, KEEPS> {
                 b'}' => break,
                 _ => return None,
             }
-            // A repeated name ends a check early, since the shortest members take the most memory.
+            // When only validating, look for a repeated name each time that a very wide object has doubled. The
+            // shortest members take the most memory for their size, and their names soon repeat.
             let count = self.members.len() - first;
             if !KEEPS
                 && count >= MEMBERS_WIDE
@@ -208,14 +215,14 @@ impl<'a, const KEEPS: bool> Writer<'a, KEEPS> {
         };
         self.out.push(b',');
         if self.members.len() == MEMBERS_WIDE {
-            // See `LARGE_BYTES_MIN`.
+            // Grow only once, for the most members that the rest of the text can hold. See `LARGE_BYTES_MIN`.
             self.members.reserve_exact((self.text.len() - at) / r#""":0,"#.len());
         }
         self.members.push(Member { key, start: start as u32, end: self.out.len() as u32 });
         Some(end)
     }
 
-    /// Also returns the sort key of the name.
+    /// Reads a member that the fast path cannot. Returns the sort key of its name, and the position after its value.
     #[inline(never)]
     fn any_member(&mut self, at: usize, depth: u32) -> Option<(u64, usize)> {
         let start = self.out.len();
@@ -232,7 +239,8 @@ impl<'a, const KEEPS: bool> Writer<'a, KEEPS> {
     #[cold]
     fn replace_flawed_name(&mut self, start: usize) -> Option<()> {
         let name = compact::Token::read(&self.out[start..]);
-        // A parser that drops invalid bytes could take this name for that of the key.
+        // A name that is not UTF-8 ends the reading. A parser that drops invalid bytes could mistake it for the name
+        // of the field that has the idempotency key.
         (name.flaw() == Some(Flaw::Unwritable)).then_some(())?;
         let (name, rest) = self.out[start..].split_at(name.size());
         let both = [name, &rest[1..]].into_iter();
@@ -294,9 +302,9 @@ impl<'a, const KEEPS: bool> Writer<'a, KEEPS> {
     #[inline(always)]
     fn number(&mut self, start: usize, first: usize) -> Option<usize> {
         if let Some(window) = self.text[start..].first_chunk()
-            && let Some((kept, length)) = number::short(window, first)
+            && let Some((canonical_length, length)) = number::short(window, first)
         {
-            append_of(window, kept, &mut self.out);
+            append_of(window, canonical_length, &mut self.out);
             return Some(start + length);
         }
         self.any_number(start)

@@ -1,7 +1,9 @@
-//! Rewrites a component so that each group of consecutive module instances becomes one instance.
+//! The outer step of linking a plugin's dynamic libraries statically: rewrites its component so that each *group* of
+//! consecutive module instances becomes one instance. `module` merges the modules of a group.
 //!
-//! A group ends where the component needs one of its items, such as the memory for a host function. It also ends before any
-//! code can run: at a start function, and at an instance of a nested component. So everything happens in its original order.
+//! A group ends where the component needs one of its items, such as the memory for a host function. It also ends
+//! before any code can run: at a start function, and at an instance of a nested component. So everything happens in
+//! its original order.
 
 use std::collections::HashMap;
 
@@ -63,19 +65,19 @@ impl<'a> ComponentRewriter<'a> {
     ) -> LinkResult<()> {
         match payload {
             Payload::ModuleSection { .. } => self.modules.push(Some(raw.data)),
-            Payload::InstanceSection(all) => {
-                all.into_iter().try_for_each(|instance| self.add_instance(instance?))?
+            Payload::InstanceSection(entries) => {
+                entries.into_iter().try_for_each(|instance| self.add_instance(instance?))?
             }
-            Payload::ComponentAliasSection(all) => {
-                all.into_iter().try_for_each(|alias| self.add_alias(alias?))?
+            Payload::ComponentAliasSection(entries) => {
+                entries.into_iter().try_for_each(|alias| self.add_alias(alias?))?
             }
-            Payload::ComponentCanonicalSection(all) => {
-                all.into_iter().try_for_each(|function| self.add_canonical(function?))?;
+            Payload::ComponentCanonicalSection(entries) => {
+                entries.into_iter().try_for_each(|function| self.add_canonical(function?))?;
             }
             // The destructor of a resource is a core function.
-            Payload::ComponentTypeSection(all) => {
+            Payload::ComponentTypeSection(entries) => {
                 let mut types = ComponentTypeSection::new();
-                self.parse_component_type_section(&mut types, all)?;
+                self.parse_component_type_section(&mut types, entries)?;
                 self.write(&types);
             }
             Payload::ComponentSection { .. } => {
@@ -85,7 +87,7 @@ impl<'a> ComponentRewriter<'a> {
                 self.end_group()?;
                 self.write(&raw);
             }
-            // They may name the original's indices.
+            // Custom sections are dropped, because they may refer to the original's indices.
             Payload::CustomSection(_) => {}
             _ => self.write(&raw),
         }
@@ -95,8 +97,8 @@ impl<'a> ComponentRewriter<'a> {
     fn add_instance(&mut self, instance: Instance<'a>) -> LinkResult<()> {
         let (module, arguments) = match instance {
             Instance::Instantiate { module_index, args } => (module_index, args),
-            Instance::FromExports(all) => {
-                let items = all.iter().map(|export| {
+            Instance::FromExports(exports) => {
+                let items = exports.iter().map(|export| {
                     Ok((export.name, self.items.at(export.kind.into(), export.index)?))
                 });
                 self.exports.push(items.collect::<LinkResult<_>>()?);
@@ -142,7 +144,7 @@ impl<'a> ComponentRewriter<'a> {
         self.exports.get(instance as usize)?.get(name).copied()
     }
 
-    /// Instantiates the module instances that are in no group yet.
+    /// Makes a group of the module instances that are in none yet, and writes the section that instantiates it.
     fn end_group(&mut self) -> LinkResult<()> {
         let first = self.groups.last().map_or(0, |group| group.members.end);
         let group = InstanceGroup { members: first..self.instances.len(), exports: Vec::new() };
@@ -162,7 +164,7 @@ impl<'a> ComponentRewriter<'a> {
         Ok(())
     }
 
-    /// Exports an item from its group when the component first needs it.
+    /// The index of an item in the rewritten component. The first time that it is needed, its group exports it.
     fn new_index(&mut self, item: CoreItem) -> LinkResult<u32> {
         let instance = match (item, self.new_indices.get(&item)) {
             (CoreItem::Canonical(index), _) | (_, Some(&index)) => return Ok(index),
@@ -192,6 +194,7 @@ impl<'a> ComponentRewriter<'a> {
     }
 }
 
+/// When wasm-encoder copies a section, it calls these methods to translate the original's indices.
 impl Reencode for ComponentRewriter<'_> {
     type Error = &'static str;
 

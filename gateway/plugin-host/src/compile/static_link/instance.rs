@@ -1,4 +1,7 @@
-//! An instance of a core module, with each import and export traced to its definition.
+//! Describes one instance of a core module inside a plugin's component, for linking its libraries statically.
+//!
+//! Each import and export is traced to the instance that defines it. So, when modules are merged, an import can be
+//! replaced by a direct reference.
 
 use std::collections::HashMap;
 use std::ops::{Index, IndexMut};
@@ -32,7 +35,7 @@ pub(super) struct ByKind<T>([T; KINDS.len()]);
 pub(super) struct ModuleInstance<'a> {
     pub(super) sections: Vec<(RawSection<'a>, Payload<'a>)>,
     pub(super) imports: Vec<(CoreItem, TypeRef)>,
-    /// Its index spaces.
+    /// Its index spaces: for each kind, the item that each index refers to. Imports come first.
     pub(super) items: ByKind<Vec<CoreItem>>,
     pub(super) exports: HashMap<&'a str, CoreItem>,
     pub(super) has_start: bool,
@@ -56,7 +59,8 @@ impl CoreItem {
 }
 
 impl<'a> ModuleInstance<'a> {
-    /// `resolve` finds an import by its two names.
+    /// `number` is the position of this instance among the component's module instances. `resolve` finds the definition
+    /// of an import by its module name and item name.
     pub(super) fn new(
         number: usize,
         module: &'a [u8],
@@ -75,21 +79,21 @@ impl<'a> ModuleInstance<'a> {
                 items[kind].extend(indices.map(item));
             };
             match payload {
-                Payload::FunctionSection(all) => define(ExportKind::Func, all.count()),
-                Payload::TableSection(all) => define(ExportKind::Table, all.count()),
-                Payload::MemorySection(all) => define(ExportKind::Memory, all.count()),
-                Payload::GlobalSection(all) => define(ExportKind::Global, all.count()),
-                Payload::TagSection(all) => define(ExportKind::Tag, all.count()),
-                Payload::ImportSection(all) => {
-                    for import in all.clone().into_imports() {
+                Payload::FunctionSection(section) => define(ExportKind::Func, section.count()),
+                Payload::TableSection(section) => define(ExportKind::Table, section.count()),
+                Payload::MemorySection(section) => define(ExportKind::Memory, section.count()),
+                Payload::GlobalSection(section) => define(ExportKind::Global, section.count()),
+                Payload::TagSection(section) => define(ExportKind::Tag, section.count()),
+                Payload::ImportSection(section) => {
+                    for import in section.clone().into_imports() {
                         let import = import?;
                         let item = resolve(import.module, import.name).ok_or(UNDEFINED)?;
                         items[item.kind()].push(item);
                         imports.push((item, import.ty));
                     }
                 }
-                Payload::ExportSection(all) => {
-                    for export in all.clone() {
+                Payload::ExportSection(section) => {
+                    for export in section.clone() {
                         let export = export?;
                         exports.insert(export.name, items.at(export.kind.into(), export.index)?);
                     }
