@@ -49,7 +49,7 @@ absent!(PendingCommit {} {
 
 absent!(Writer { fn new(&Kafka); fn for_copies(&Kafka); } {
     pub(crate) async fn write(
-        &self, _: &str, _: Option<&[u8]>, _: Option<&[u8]>, _: &[Header],
+        &self, _: (&str, Option<i32>), _: Option<&[u8]>, _: Option<&[u8]>, _: &[Header],
     ) -> Result<(), WriteError> { match self.0 {} }
 });
 
