@@ -147,7 +147,7 @@ impl PolicySet {
                 Some(route) => routes.push(Arc::new(route)),
                 None => problems.push(not_expressible(
                     format!("route `{}`", route.operation),
-                    "has the fingerprint mode \"media-type\"",
+                    "has the fingerprint mode \"media-type\", or an `overlap` with several tables or newer fields",
                 )),
             }
         }
