@@ -116,17 +116,14 @@ impl<'a> Redactor<'a> {
 
     pub(super) fn header(&mut self, name: &HeaderName, value: &str) -> String {
         if *name == header::COOKIE || *name == header::SET_COOKIE {
-            let pairs: Vec<String> = value.split("; ").map(|pair| self.cookie(pair)).collect();
-            pairs.join("; ")
+            let pairs = value.split("; ").enumerate().map(|(position, pair)| {
+                self.cookie(pair, *name == header::SET_COOKIE && position > 0)
+            });
+            pairs.collect::<Vec<_>>().join("; ")
         } else if self.is_name(name.as_str()) {
-            // Keep the scheme, such as `Bearer`.
-            match value.split_once(' ') {
-                Some((scheme, rest))
-                    if scheme.chars().all(|character| character.is_ascii_alphanumeric()) =>
-                {
-                    format!("{scheme} {}", self.quoted(rest))
-                }
-                Some(_) | None => self.quoted(value),
+            match split_scheme(name, value) {
+                Some((scheme, rest)) => format!("{scheme} {}", self.quoted(rest)),
+                None => self.quoted(value),
             }
         } else if self.is_key(value) {
             self.quoted(value)
@@ -137,10 +134,12 @@ impl<'a> Redactor<'a> {
         }
     }
 
-    fn cookie(&mut self, pair: &str) -> String {
+    /// A cookie can be a value without a name. An attribute without a value, such as `HttpOnly`, is no secret.
+    fn cookie(&mut self, pair: &str, is_attribute: bool) -> String {
         match pair.split_once('=') {
             Some((name, value)) => format!("{name}={}", self.quoted(value)),
-            None => pair.to_owned(),
+            None if is_attribute => pair.to_owned(),
+            None => self.quoted(pair),
         }
     }
 
@@ -251,6 +250,18 @@ impl<'a> Redactor<'a> {
     }
 }
 
+/// Splits a credential into its scheme, such as `Bearer`, and the secret. Only the standard headers always begin with a
+/// scheme. In any other header, an unknown first word may be a part of the secret.
+fn split_scheme<'a>(name: &HeaderName, value: &'a str) -> Option<(&'a str, &'a str)> {
+    const USUAL_SCHEMES: [&str; 3] = ["Basic", "Bearer", "Token"];
+    let (scheme, secret) = value.split_once(' ')?;
+    let is_scheme = match *name == header::AUTHORIZATION || *name == header::PROXY_AUTHORIZATION {
+        true => scheme.chars().all(|character| character.is_ascii_alphanumeric()),
+        false => USUAL_SCHEMES.iter().any(|usual| usual.eq_ignore_ascii_case(scheme)),
+    };
+    is_scheme.then_some((scheme, secret))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -287,6 +298,20 @@ mod tests {
                 redacted("content-type", "text/plain; charset=utf-8"),
                 "text/plain; charset=utf-8"
             );
+        });
+    }
+
+    #[test]
+    fn no_word_of_a_secret_is_mistaken_for_a_scheme_or_an_attribute() {
+        check(|redactor| {
+            let mut redacted = |name: &'static str, value: &str| {
+                redactor.header(&HeaderName::from_static(name), value)
+            };
+            assert!(!redacted("x-password", "correct horse").contains("correct"));
+            assert!(redacted("x-auth", "bearer s3cret").starts_with("bearer "));
+            assert!(!redacted("cookie", "theme=dark; s3cret").contains("s3cret"));
+            let set = redacted("set-cookie", "s3cret; HttpOnly");
+            assert!(!set.contains("s3cret") && set.ends_with("; HttpOnly"), "{set}");
         });
     }
 
