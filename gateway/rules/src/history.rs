@@ -1,4 +1,7 @@
-//! The policies that have served. A source gives a [`KeyHistory`], and the judge reads it as a [`History`].
+//! Describes the policies that have served, so that the judge of policy changes can compare a new policy with them.
+//!
+//! A [`KeyHistory`] is what a file, a running gateway or the store knows about them. A [`History`] is the same,
+//! prepared for the judge: sorted, and without the policies of other services that share the store.
 
 mod key_history;
 mod request;

@@ -1,15 +1,23 @@
-//! Judges a change of policy. This is a pure function of the history, the new policy and the time.
+//! Judges a change of policy: would a retry still find its record? This is a pure function of the policies that
+//! have served (the *history*), the new policy and the time.
+//!
+//! A *rule* is one set of key settings: `operation`, `key`, `scope` and `fingerprint`. A route looks a request up
+//! by its *own rule*, and by the old rule of each of its *overlaps*. `docs/reference/overlaps.md` describes the
+//! behaviour.
 //!
 //! **Each request must still be looked up by every rule under which it may have a record.** The judge checks that
-//! request by request, so it does not matter whether routes were renamed, moved, split or merged. It does this for each
-//! guarded route of the new policy:
+//! for each combination of host, method and path, so it does not matter whether routes were renamed, moved, split
+//! or merged. It does this for each guarded route of the new policy:
 //!
-//! 1. It picks a few *samples* that stand for all requests of the route (`routes`).
-//! 2. For each sample, it lists the *old rules* whose records the route's own rule does not find (`request`). A rule
-//!    that has served only in shadow mode is not needed (`shadow`).
-//! 3. An old rule is *found* if one of the route's overlaps has it. Otherwise the change is *refused*, unless there is a
-//!    reason to *accept* the loss (`accepted`).
-//! 4. It compares each overlap with the rule that served (`kept`).
+//! 1. It picks a few *samples*, which are requests that stand for all requests of the route (`routes`). The next
+//!    steps are done for each sample, and `case` holds what they need.
+//! 2. It lists the *old rules* whose records the route's own rule does not find (`request`). A rule that has served
+//!    only in shadow mode is not needed (`shadow`).
+//! 3. An old rule is *found* if one of the route's overlaps covers it. Otherwise the rule is *lost*, and the change
+//!    is *refused*, unless one of eight reasons to *accept* it applies (`accepted`).
+//! 4. It checks whether an overlap is wider than the rule that served, or forgets its records too soon (`kept`).
+//!
+//! The result is one `Verdict` for each route (`verdict`).
 
 mod accepted;
 mod case;

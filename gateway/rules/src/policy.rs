@@ -1,4 +1,5 @@
-//! A policy, with everything else on which its keys depend.
+//! The input of this crate: a policy, together with everything else on which its keys depend. That is the code of
+//! its plugins, the store's namespace and the secrets.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -34,14 +35,14 @@ pub struct KeySettings {
 /// The marks of a gateway's secrets for fingerprints and derived keys. **This is a stored format.**
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SecretMarks {
-    /// `fingerprint MARK`. Empty if there is no secret.
+    /// The text `fingerprint MARK` for `secrets.fingerprint`. Empty if there is no secret.
     pub current: String,
-    /// The same for the former secret, while that is set.
+    /// The same for `secrets.fingerprint_former`, while that is set.
     pub former: Option<String>,
 }
 
 impl KeySettings {
-    /// `NAME MARK` for each secret of plugins whose name is wanted.
+    /// The text `NAME MARK` for each secret of plugins whose name `is_wanted` accepts.
     pub fn plugin_marks(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<String> {
         let wanted = self.plugin_secrets.iter().filter(|(name, _)| is_wanted(name));
         wanted.map(|(name, mark)| format!("{name} {mark}")).collect()

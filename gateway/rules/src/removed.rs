@@ -1,7 +1,11 @@
-//! Reviews a change of policies for guards that it removes.
+//! Finds the requests that lose their *guard* (the protection against duplicates) in a change of policy, and writes
+//! the warnings about them.
 //!
-//! Such a change is never refused, because an operator may mean it. But it is also what a half-written file
-//! or a mistyped path looks like. So it is named, and the gateway remembers it for a day.
+//! Such a change is never refused, because an operator may mean it. But it is also what a half-written file or a
+//! mistyped path looks like. So it is reported, and the gateway remembers it for a day.
+//!
+//! *Writes* are requests such as `POST /orders`. A `Coverage` says which route of a policy gets which request. Its
+//! `gaps_in` returns those of some writes that the policy does not guard.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
@@ -22,28 +26,34 @@ pub struct RemovedGuards(BTreeMap<GuardedWrites, SystemTime>);
 /// The effect of one change on the guards.
 #[derive(Debug, Default)]
 pub struct GuardReview {
-    /// One for each guard that this change removes, or that is still missing.
+    /// A warning for each guard that this change removes, or that is still missing after an earlier change.
     pub notes: Vec<String>,
-    /// The writes whose retries begin to run again, without `mode = "shadow"` saying so.
+    /// The writes that a route without a guard begins to forward, so that their retries run again. Those in shadow
+    /// mode are not listed.
     pub exposed: Vec<GuardedWrites>,
     /// What to remember if the change is applied.
     pub removed: RemovedGuards,
 }
 
 impl RemovedGuards {
-    /// Reviews the next change. `self` is what was removed before it.
+    /// Reviews the change from the policy `before` to the policy `after`. `self` has the guards that earlier
+    /// changes removed.
     pub fn review(&self, before: &Coverage, after: &Coverage, now: SystemTime) -> GuardReview {
         let (restored, mut missing): (Vec<_>, Vec<_>) =
             self.recent(now).partition(|(writes, _)| after.gaps_in(writes).is_empty());
-        // When `/order` becomes `/orders` again, nobody misses the guard of `/order`.
+        // A change that restores a route's guard corrects a mistake, so what that route loses is not remembered.
+        // When a mistyped `/order` becomes `/orders` again, nobody misses the guard of `/order`.
         let corrected: BTreeSet<&str> =
             restored.iter().map(|(writes, _)| writes.operation.as_str()).collect();
         let lost = before.lost_in(after);
         missing.truncate(KEPT_MAX.saturating_sub(lost.len()));
-        let new = lost.iter().filter(|writes| !corrected.contains(writes.operation.as_str()));
-        let kept = missing.iter().copied().chain(new.map(|writes| (writes, now)));
-        let removed = Self(kept.map(|(writes, at)| (writes.clone(), at)).collect());
+        let newly_removed =
+            lost.iter().filter(|writes| !corrected.contains(writes.operation.as_str()));
+        let remembered = missing.iter().copied().chain(newly_removed.map(|writes| (writes, now)));
+        let removed =
+            Self(remembered.map(|(writes, removed_at)| (writes.clone(), removed_at)).collect());
 
+        // Writes that `before` already forwarded without protection are not newly exposed.
         let was_forwarded = |writes: &GuardedWrites| {
             before.gaps_in(writes).keys().any(|handling| *handling != Handling::NoRoute)
         };
@@ -52,13 +62,14 @@ impl RemovedGuards {
             (matches!(handling, Handling::Unguarded(_)) && !was_forwarded(&writes))
                 .then_some(writes)
         });
-        let named: BTreeSet<&GuardedWrites> = lost.iter().chain(removed.0.keys()).collect();
-        let notes = named.into_iter().flat_map(|writes| notes_on(writes, after)).collect();
+        let reported: BTreeSet<&GuardedWrites> = lost.iter().chain(removed.0.keys()).collect();
+        let notes = reported.into_iter().flat_map(|writes| notes_on(writes, after)).collect();
         GuardReview { notes, exposed: exposed.collect(), removed }
     }
 
-    /// The operation and the text of each warning for `status`. Shadow mode needs none: it is no mistake.
-    /// `is_kept` says whether writes still have their earlier guard, because its removal waits.
+    /// The operation and the text of each warning for `oncegate status`. Shadow mode needs none, because it is no
+    /// mistake. `is_kept` says whether writes still have their earlier guard, because the gateway delays its
+    /// removal.
     pub fn warnings(
         &self,
         serving: &Coverage,
@@ -80,33 +91,34 @@ impl RemovedGuards {
     }
 }
 
-/// Names each guard of `before` that `after` lacks.
+/// A warning for each guard of `before` that `after` lacks.
 pub(crate) fn removed_guards(before: &Coverage, after: &Coverage) -> Vec<String> {
     before.lost_in(after).iter().flat_map(|writes| notes_on(writes, after)).collect()
 }
 
-/// Reviews a start, as a change from each of the policies that have served last.
+/// Reviews a startup with the policy `after`, as a change from each policy in `past` that was active in the last
+/// minute in which any of them was used.
 pub(crate) fn review_start(
     past: &[(&Usage, &Coverage)],
     after: &Coverage,
     now: SystemTime,
 ) -> GuardReview {
-    let mut all = GuardReview::default();
+    let mut combined = GuardReview::default();
     let latest = past.iter().map(|(usage, _)| usage.used).max().unwrap_or_default();
     for (usage, before) in past.iter().filter(|(usage, _)| usage.used + ACTIVE_WINDOW >= latest) {
         if before.lost_in(after).is_empty() {
             continue;
         }
-        // Of still earlier policies it only matters whether this start restores one of their guards.
+        // Older policies matter only if this startup restores a guard that they had, and that `before` had lost.
         let earlier = past.iter().filter(|(other, _)| other.since < usage.since);
         let lost = earlier.flat_map(|(_, earlier)| earlier.lost_in(before));
         let restored = lost.filter(|writes| after.gaps_in(writes).is_empty());
         let restored = RemovedGuards(restored.map(|writes| (writes, now)).collect());
         let review = restored.review(before, after, now);
-        all.notes.extend(review.notes);
-        all.removed.0.extend(review.removed.0);
+        combined.notes.extend(review.notes);
+        combined.removed.0.extend(review.removed.0);
     }
-    all
+    combined
 }
 
 fn notes_on(writes: &GuardedWrites, after: &Coverage) -> impl Iterator<Item = String> {

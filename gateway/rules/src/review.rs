@@ -1,4 +1,5 @@
-//! Turns the verdicts on a change into refusals, warnings and advice.
+//! Reports on a change of policy. The judge decides for each route whether retries will still find their records.
+//! This module turns its verdicts into the refusals, warnings and advice that an operator reads.
 
 mod advice;
 mod differences;

@@ -1,4 +1,8 @@
-//! The rules of one guarded route. Routes are compared in this form, whether they are from a file, a gateway or the store.
+//! The rules of one guarded route. Routes are compared in this form, whether they are from a file, a gateway or the
+//! store.
+//!
+//! A *rule* is one set of key settings, and decides which record a request finds. A route has its *own rule*. After
+//! a change it also has *overlaps*, each of which keeps an old rule in use until a given time.
 
 use std::time::{Duration, SystemTime};
 
@@ -12,22 +16,23 @@ use crate::rule::{Form, Rule};
 pub struct RouteRules {
     /// The rule of its current settings.
     pub own: Rule,
-    /// The oldest first. It has those that have ended too.
+    /// Its overlaps, the oldest first, including those that have ended.
     pub overlaps: Vec<Overlap>,
     /// Whether its `match` has `variants`.
     pub has_variants: bool,
     /// Whether it is known to be in shadow mode. Releases up to 0.4.0 do not store that.
     pub(crate) is_shadow: bool,
-    /// Releases up to 0.3.0 do not store it.
+    /// How long one of its records can live. `None` if that is unknown: releases up to 0.3.0 do not store it.
     pub(crate) record_lifetime: Option<Duration>,
-    /// How long after its last use a change that would lose its keys is refused. For the rest of the records' lifetime
-    /// the change gets a warning, because releases up to 0.3.0 allow it.
+    /// `retention_max` plus `refuse_for`. For this long after the route's last use, a change that would lose its
+    /// keys is refused. For the rest of the records' lifetime the change gets only a warning, because releases up
+    /// to 0.3.0 allow it.
     pub(crate) refusal_period: Duration,
 }
 
 /// One table of a route's `overlap`.
 pub struct Overlap {
-    /// Its position in that list.
+    /// Its index in the route's list of overlaps.
     pub position: usize,
     /// Its end.
     pub until: SystemTime,
@@ -82,8 +87,9 @@ impl RouteRules {
         running.map(|overlap| &overlap.rule).chain([&self.own]).collect()
     }
 
-    /// How long its records can live. If that was not stored, the times of `today` are the best guess.
-    pub(crate) fn record_lifetime(&self, today: &Guard) -> Duration {
-        self.record_lifetime.unwrap_or_else(|| record_lifetime(today).max(self.refusal_period))
+    /// How long its records can live. If that was not stored, the times of the route's `current` guard are the best
+    /// guess.
+    pub(crate) fn record_lifetime(&self, current: &Guard) -> Duration {
+        self.record_lifetime.unwrap_or_else(|| record_lifetime(current).max(self.refusal_period))
     }
 }

@@ -1,4 +1,8 @@
-//! A rule: the key settings of a route or of an overlap. This module says when two rules find the same records.
+//! Defines a *rule*, and says when two rules find the same records.
+//!
+//! A rule is one set of key settings, mainly `operation`, `key`, `scope` and `fingerprint`. A guarded route has its
+//! own rule, and an old rule for each of its *overlaps*, which keep earlier settings in use after a change. Rules
+//! are compared setting by setting, and each setting is a `Part`. See `docs/reference/overlaps.md`.
 
 mod changes;
 mod digests;
@@ -26,8 +30,8 @@ pub const FINGERPRINT_VERSION: u8 = 1;
 
 /// The settings that decide which record a request finds.
 ///
-/// An optional field is `None` if the source does not know it. For example, 0.5.0 stores no retention, and `/status` has
-/// only the epoch.
+/// An optional field is `None` if the source does not know it. For example, release 0.5.0 stores no retention, and
+/// `/status` has only the *epoch*, which lists the parts of the rule.
 #[derive(Clone, Debug)]
 pub struct Rule {
     /// `operation`.
@@ -46,15 +50,17 @@ pub struct Rule {
     pub fingerprint: Fingerprint,
     /// `store.namespace`.
     pub(crate) namespace: Option<String>,
+    /// Short digests of the secrets on which its keys and fingerprints depend.
     pub(crate) secrets: Option<Secrets>,
 
-    /// The requests to which it applies. This and the next fields change no key, but an old rule keeps them.
+    /// The requests to which it applies. This field and the following ones change no key, but an old rule keeps
+    /// them.
     pub requests: RequestFilter,
     /// For how long its records count.
     pub retention: Option<Retention>,
     /// `only_consecutive`.
     pub only_consecutive: Option<bool>,
-    /// What an overlap needs to repeat the rule.
+    /// `scope` and `fingerprint` as TOML, so that they can be written into an overlap.
     pub toml: Option<Toml>,
 }
 
@@ -155,13 +161,15 @@ impl Rule {
         self.losing_parts(earlier).all(|part| part == Part::Key && self.key.extends(&earlier.key))
     }
 
-    /// Whether this is the rule `served`, as an overlap repeats it. The overlap may have got the path parameters, the
-    /// further tenants and the fallback of its route.
+    /// Whether this rule, usually that of an overlap, is the same as the rule `served`. It may differ in what an
+    /// overlap takes from its route: the path parameters, further entries of `tenant`, and a first
+    /// `scope_fallback`. Secrets are not compared.
     pub fn repeats(&self, served: &Self) -> bool {
         self.losing_parts(served).all(|part| matches!(part, Part::PathParameters | Part::Secrets))
     }
 
-    /// Whether this part keeps it from finding the records of `earlier`.
+    /// Whether `part` has changed since `earlier` in a way that can lose records. Further entries in `tenant` lose
+    /// none.
     pub fn differs_in(&self, earlier: &Self, part: Part) -> bool {
         let has_only_more_tenants = part == Part::Scope && self.scope.extends(&earlier.scope);
         self.has_changed(earlier, part) && !has_only_more_tenants
@@ -173,8 +181,9 @@ impl Rule {
             .any(|part| !matches!(part, Part::Fingerprint | Part::Namespace | Part::Secrets))
     }
 
-    /// Whether it may find a record that the `old` rule has stored with another fingerprint. Two plugins can find the
-    /// same key, and two scopes the same entry of `scope_fallback`.
+    /// Whether it may find a record that the `old` rule has stored with another fingerprint. The keys and scopes of
+    /// the two rules need not be equal for that: two plugins can find the same key, and two scopes can use the same
+    /// entry of `scope_fallback`.
     pub(crate) fn needs_fingerprint_of(&self, old: &Self) -> bool {
         let has_fallback = !self.fallback().is_empty() || !old.fallback().is_empty();
         self.has_changed(old, Part::Fingerprint)
@@ -187,14 +196,15 @@ impl Rule {
         self.losing_parts(old).any(|part| matches!(part, Part::Key | Part::Scope | Part::Fallback))
     }
 
-    /// Whether the `old` rule may mistake a new operation for a retry, although its client has done nothing wrong. That
-    /// needs keys that clients do not choose, or a scope in which they meet the keys of others.
+    /// Whether the `old` rule may mistake a new request for a retry, although its client has done nothing wrong.
+    /// That can happen if the rule derives its keys from the request, or if all callers share their keys.
     pub fn may_be_misled_by(&self, old: &Self) -> bool {
         self.may_be_merged_by(old) && (old.key.may_derive() || old.scope.callers == Callers::Shared)
     }
 
-    /// Whether the `old` rule keeps a retention that is shorter than its route's. A longer one would make a derived key
-    /// block equal requests for longer than it ever did. For any other key, a shorter one only lets retries run again.
+    /// Whether the `old` rule should keep its retention even if its route has a longer one. That is so for a
+    /// derived key, which would otherwise block equal requests for longer than it ever did. For any other key, a
+    /// shorter retention only lets retries run again.
     pub fn keeps_short_retention_of(&self, old: &Self) -> bool {
         self.may_be_merged_by(old) && old.key.may_derive()
     }
@@ -213,16 +223,18 @@ impl Rule {
         Part::ALL.into_iter().filter(|part| self.has_changed(earlier, *part))
     }
 
+    /// The parts whose change can lose records of `earlier`.
     fn losing_parts<'a>(&'a self, earlier: &'a Self) -> impl Iterator<Item = Part> {
         Part::ALL.into_iter().filter(|part| self.differs_in(earlier, *part))
     }
 
-    /// What one of the two does not know counts as unchanged.
+    /// Whether `part` differs from that of `earlier`. If one of the two rules does not know it, it counts as
+    /// unchanged.
     pub(crate) fn has_changed(&self, earlier: &Self, part: Part) -> bool {
         match part {
             Part::Namespace => {
                 let both = self.namespace.as_ref().zip(earlier.namespace.as_ref());
-                both.is_some_and(|(is, was)| is != was)
+                both.is_some_and(|(new, old)| new != old)
             }
             Part::Operation => self.operation != earlier.operation,
             Part::Key => !self.key.digests.is_equivalent_to(&earlier.key.digests),
@@ -235,23 +247,25 @@ impl Rule {
                 !self.path_parameters.is_equivalent_to(&earlier.path_parameters)
             }
             Part::Scope => self.scope != earlier.scope,
-            // A first fallback loses no key.
+            // Adding a `scope_fallback` where there was none loses no key.
             Part::Fallback => {
                 !earlier.fallback().is_empty() && self.fallback() != earlier.fallback()
             }
             Part::Fingerprint => self.fingerprint != earlier.fingerprint,
             Part::Secrets => {
                 let both = self.secrets.as_ref().zip(earlier.secrets.as_ref());
-                both.is_some_and(|(is, was)| !is.digests.is_equivalent_to(&was.digests))
+                both.is_some_and(|(new, old)| !new.digests.is_equivalent_to(&old.digests))
             }
         }
     }
 
     /// Whether the namespace or a secret has changed. No overlap covers that.
     pub(crate) fn has_other_settings_than(&self, earlier: &Self) -> bool {
-        // The secrets of plugins count only for a plugin from a file, so they come and go with such a plugin.
-        let [is, was] = [self, earlier].map(|rule| rule.secrets.as_ref().map(|marks| &marks.own));
-        let is_due_to_plugins = self.has_changed(earlier, Part::Key) && is == was;
+        // The secrets of plugins count only for a rule that has a plugin from a file, so they come and go with such
+        // a plugin. If the plugins differ and `secrets.fingerprint` does not, that is only a change of `key`.
+        let [new_mark, old_mark] =
+            [self, earlier].map(|rule| rule.secrets.as_ref().map(|marks| &marks.own));
+        let is_due_to_plugins = self.has_changed(earlier, Part::Key) && new_mark == old_mark;
         self.has_changed(earlier, Part::Namespace)
             || (self.has_changed(earlier, Part::Secrets) && !is_due_to_plugins)
     }

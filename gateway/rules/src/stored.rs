@@ -1,6 +1,9 @@
-//! What the store and the admin API keep about policies. **These are stored formats,** which earlier releases read too.
+//! The formats in which the store and the admin API describe the policies that have served. A new policy is
+//! compared with them, to check that retries still find their records. **These are stored formats,** which earlier
+//! releases read too.
 //!
-//! Only this module turns a [`Rule`](crate::rule::Rule) into text, and text into a rule.
+//! Only this module turns a [`Rule`](crate::rule::Rule), which is one set of key settings, into text, and text into
+//! a rule.
 
 pub mod definitions;
 mod epoch;

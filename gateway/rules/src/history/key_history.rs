@@ -1,4 +1,8 @@
-//! What a source knows about the policies that have served. The source is a file, a running gateway or a store.
+//! Holds what a source knows about the policies that have served. The source is a file, a running gateway or a
+//! store.
+//!
+//! This is the input for deciding whether a new policy still finds the earlier records. Each policy is a `RuleSet`:
+//! its routes with their key settings.
 
 use std::cmp::Reverse;
 
@@ -10,15 +14,18 @@ use crate::stored::definitions::Definitions;
 use crate::stored::policy_history::{SETS_MAX, Usage};
 use crate::stored::{RuleSet, describe_scope};
 
-/// How many stored routes the admin API sends. This is about half of what its clients accept.
+/// The most routes of stored policies that the admin API sends. This is about half of what its clients accept.
 const SENT_ROUTES_MAX: usize = 8_000;
 
-/// `GET /key-history` returns it. It has no secrets, unless it was read from files.
+/// The earlier policies that one source knows. `GET /key-history` returns it. It contains no secrets, unless it was
+/// read from files.
 #[derive(Default, Serialize, Deserialize)]
 pub struct KeyHistory {
+    /// The policy of the gateway or the file. `None` if the source is a store.
     pub(crate) serving: Option<RuleSet>,
+    /// The policies that the store remembers, each with the time in which it was used.
     pub(crate) stored: Vec<(Usage, RuleSet)>,
-    /// 0.6.0 sends neither this nor the next fields.
+    /// How complete `stored` is. Release 0.6.0 sends neither this nor the following fields.
     #[serde(default)]
     pub(super) extent: Extent,
     /// The scopes whose authenticator has been tried, and has never identified a caller.
@@ -27,7 +34,7 @@ pub struct KeyHistory {
     /// The operations that are known to have no records.
     #[serde(default)]
     pub without_records: Vec<String>,
-    /// Whether it is from a policy's files. A gateway will judge the change again.
+    /// Whether the source is a policy's files. A gateway will then judge the change again.
     #[serde(skip)]
     pub(super) is_of_files: bool,
 }
@@ -41,25 +48,28 @@ pub(super) enum Extent {
     Partial,
     /// Only the oldest ones are missing.
     Recent,
+    /// None is missing.
     All,
 }
 
 impl KeyHistory {
-    /// A policy that is read from files, and is assumed to be serving.
+    /// The history of a policy that is read from files, and is assumed to be serving.
     pub fn of_files(policy: Policy<'_>) -> Self {
         let mut serving = RuleSet::of(policy);
         serving.definitions = Definitions::whole(policy.set);
         Self { serving: Some(serving), is_of_files: true, ..Self::default() }
     }
 
-    /// The rule sets that a store remembers.
+    /// The history of a store. If it has as many policies as a store remembers, older ones may have been forgotten.
     pub fn of_store(stored: Vec<(Usage, RuleSet)>) -> Self {
         let extent = if stored.len() < SETS_MAX { Extent::All } else { Extent::Recent };
         Self { stored, extent, ..Self::default() }
     }
 
-    /// `stored` is `None` if the store cannot be read. `has_never_worked` gets the name of an authenticator, and says
-    /// whether that has been tried without ever identifying a caller.
+    /// The history of a running gateway: its own policy, and those in its store.
+    ///
+    /// `stored` is `None` if the store cannot be read. `has_never_worked` gets the name of an authenticator, and
+    /// says whether that has been tried without ever identifying a caller.
     pub fn of_gateway(
         serving: Policy<'_>,
         stored: Option<Vec<(Usage, RuleSet)>>,

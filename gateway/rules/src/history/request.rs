@@ -1,4 +1,8 @@
-//! What the policies that have served have done with one request.
+//! Finds the routes that have guarded one request in earlier policies, and traces where their old rules came from.
+//!
+//! A *rule* is one set of key settings. It begins as a route's *own rule*, and after a change it lives on in an
+//! *overlap*. An overlap takes the settings that it omits from its route, so it can grow when the route changes.
+//! The judge of policy changes uses this file to learn what the rule was at first, and which requests it had.
 
 use oncegate_policy::matching::Sample;
 
@@ -44,30 +48,34 @@ impl<'a, 'r> RequestHistory<'a, 'r> {
         Self { history, request, routes: routes.collect() }
     }
 
-    /// The routes that guard the request now, or have guarded it last. Each earlier one was compared with its successor.
-    /// `operation` is the request's operation in the new policy.
+    /// The routes that guard the request now, or have guarded it last. Older routes are not needed, because each
+    /// was compared with its successor. `operation` is the request's operation in the new policy.
     pub(crate) fn latest(&self, operation: &str) -> Vec<EarlierRoute<'a>> {
-        let is_certain = |route: &EarlierRoute<'_>| !route.policy.may_be_of_other_service;
-        let has_certain = self.routes.iter().any(is_certain);
+        let is_of_this_service = |route: &EarlierRoute<'_>| !route.policy.may_be_of_other_service;
+        let has_route_of_this_service = self.routes.iter().any(is_of_this_service);
+        // A route that may belong to another service counts only if no route of this service has guarded the
+        // request. It must also have the same operation, unless all upstreams of the service seem to have moved.
         let is_likely = |route: &EarlierRoute<'_>| {
             route.rules.own.operation == operation || self.history.has_only_other_upstreams()
         };
-        let of_service = (self.routes.iter().copied())
-            .filter(|route| is_certain(route) || (!has_certain && is_likely(route)));
+        let of_service = (self.routes.iter().copied()).filter(|route| {
+            is_of_this_service(route) || (!has_route_of_this_service && is_likely(route))
+        });
         let stored = of_service.filter_map(|route| Some((route.policy.usage.as_ref()?, route)));
         let serving = self.routes.first().copied().filter(|route| !route.policy.is_stored());
         serving.into_iter().chain(in_force(stored.collect())).collect()
     }
 
-    /// The routes whose own rule this was, the latest first.
+    /// The routes that had `rule` as their own rule, the latest first.
     pub(crate) fn owners_of(&self, rule: &Rule) -> impl Iterator<Item = EarlierRoute<'a>> {
         self.routes.iter().copied().filter(|route| rule.repeats(&route.rules.own))
     }
 
-    /// Whether the history shows that the rule of an overlap was never meant for this request.
+    /// Whether the history shows that an overlap's `rule` was never meant for this request. If the history cannot
+    /// tell, the result is false.
     ///
-    /// A rule is meant for the requests that it had in the oldest policy that knows it, and for those that it got later
-    /// as a route's own rule. An overlap that has grown with its route gives it no further ones.
+    /// A rule is meant for the requests that it had in the oldest policy that knows it, and for those that it got
+    /// later as a route's own rule. Requests that an overlap got only by growing with its route do not count.
     pub(crate) fn is_outside_of(&self, rule: &Rule) -> bool {
         let knows_rule = |policy: &&ServedPolicy| {
             let mut rules = policy.routes_with(&rule.operation).flat_map(RouteRules::all);
@@ -75,11 +83,13 @@ impl<'a, 'r> RequestHistory<'a, 'r> {
         };
         let Some(oldest) = self.history.policies.iter().rfind(knows_rule) else { return false };
         let had_request_then = match oldest.route_for(self.request) {
+            // The route's own rule is checked below.
             Some(route) => route.overlaps_for(self.request).any(|old| rule.repeats(&old.rule)),
             // A policy that is no longer known may have guarded the request.
             None => self.history.extent != Extent::All,
         };
-        // One overlap can cover an earlier rule of its operation that had fewer plugins.
+        // The second condition is needed because one overlap can also cover an earlier rule of its operation that
+        // had fewer plugins.
         let may_have_owned_rule = |route: &EarlierRoute<'a>| {
             let own = &route.rules.own;
             (self.as_own_rule_of(route, rule).is_some() && !self.has_lost_fallback_of(route, rule))
@@ -88,27 +98,32 @@ impl<'a, 'r> RequestHistory<'a, 'r> {
         !had_request_then && !self.routes.iter().any(may_have_owned_rule)
     }
 
-    /// The rule as this route has had it, if it has decided the route's records. That is so for the route's own rule, and
-    /// for an overlap that differs from it only in the fingerprint, because those records get the old fingerprint.
+    /// Returns the version of `rule` that `route` had, if the route's own records were made by it. That is so for
+    /// the route's own rule. It is also so for an overlap that differs from the own rule only in the fingerprint,
+    /// because the route's records then get the old fingerprint.
     fn as_own_rule_of(&self, route: &EarlierRoute<'a>, rule: &Rule) -> Option<&'a Rule> {
         let own = &route.rules.own;
-        let is_of_fingerprint = |old: &&Rule| {
+        let differs_only_in_fingerprint = |old: &&Rule| {
             own.has_only_changed(old, Part::Fingerprint) && old.fallback == own.fallback
         };
         let overlaps = route.rules.overlaps_for(self.request).map(|overlap| &overlap.rule);
-        // Releases up to 0.5.0 store only the epoch of an overlap.
+        // Skip the overlaps whose settings are unknown: releases up to 0.5.0 store only their epoch.
         let known = overlaps.filter(|old| old.toml.is_some());
-        [own].into_iter().chain(known.filter(is_of_fingerprint)).find(|had| rule.repeats(had))
+        [own]
+            .into_iter()
+            .chain(known.filter(differs_only_in_fingerprint))
+            .find(|candidate| rule.repeats(candidate))
     }
 
-    /// Whether this route has the rule as an overlap, because it no longer has the rule's fallback. The overlap then
-    /// repeats the route's own rule, which is not its origin.
+    /// Whether `route` keeps `rule` as an overlap because the route no longer has the rule's `scope_fallback`. The
+    /// rule can then look like a repetition of the route's own rule, although it comes from an earlier policy.
     fn has_lost_fallback_of(&self, route: &EarlierRoute<'_>, rule: &Rule) -> bool {
         route.rules.own.fallback() != rule.fallback()
             && route.rules.overlaps_for(self.request).any(|overlap| rule.repeats(&overlap.rule))
     }
 
-    /// What the rule of an overlap was when it was last a route's own rule, or else in its oldest overlap.
+    /// What an overlap's `rule` was when it was last a route's own rule, or else in its oldest overlap. A policy
+    /// counts only if the history has all policies that followed it.
     pub(crate) fn original_of(&self, rule: &Rule) -> Option<Original<'a>> {
         let is_reliable = |route: &EarlierRoute<'_>| self.history.is_complete_since(route.policy);
         let as_overlap = |route: &EarlierRoute<'a>| {
@@ -120,9 +135,11 @@ impl<'a, 'r> RequestHistory<'a, 'r> {
         let reliable = || self.routes.iter().filter(|route| is_reliable(route));
         let owners =
             || reliable().filter_map(|route| Some((route, self.as_own_rule_of(route, rule)?)));
-        let owner = (owners().find(|(_, had)| had.fallback() == rule.fallback()))
+        // Prefer the latest route that also had the same `scope_fallback`.
+        let owner = (owners().find(|(_, version)| version.fallback() == rule.fallback()))
             .or_else(|| owners().find(|(route, _)| !self.has_lost_fallback_of(route, rule)));
-        let as_own = owner.map(|(route, had)| Original { position: route.position, rule: had });
+        let as_own =
+            owner.map(|(route, version)| Original { position: route.position, rule: version });
         as_own.or_else(|| reliable().rev().find_map(as_overlap))
     }
 }

@@ -1,4 +1,5 @@
-//! A policy that has served.
+//! One policy that has served, as the judge of policy changes sees it: which route got which request, and the
+//! *rules* (sets of key settings) by which each route stored its records.
 
 use std::collections::HashMap;
 use std::time::{Duration, SystemTime};
@@ -13,7 +14,7 @@ use crate::time::from_seconds;
 
 /// One policy of a history.
 pub struct ServedPolicy {
-    /// When it has served. `None` for the one that the change replaces.
+    /// When it has served, if it is from the store. `None` for the serving policy, which the change replaces.
     pub(crate) usage: Option<Usage>,
     /// Whether it may be the policy of another service on the same store.
     pub(crate) may_be_of_other_service: bool,
@@ -21,7 +22,7 @@ pub struct ServedPolicy {
     pub definitions: Definitions,
     /// Which route got which request.
     pub coverage: Coverage,
-    /// In the order of `coverage`. `None` for an unguarded route.
+    /// The rules of each route, in the order of `coverage`. `None` for an unguarded route.
     pub routes: Vec<Option<RouteRules>>,
     /// For each operation, the positions of the routes that have a rule with it.
     by_operation: HashMap<String, Vec<usize>>,
@@ -63,7 +64,8 @@ impl ServedPolicy {
         positions.filter_map(|position| self.routes.get(*position)?.as_ref())
     }
 
-    /// The latest time at which it may have served. The history is written only from time to time.
+    /// The latest time at which it may have served. Gateways write the store's history only every `WRITTEN_EVERY`,
+    /// so a policy may have served for that long after its last entry. `DELAY` is a margin on top of that.
     pub(crate) fn last_use(&self, now: SystemTime) -> SystemTime {
         const DELAY: Duration = Duration::from_secs(2);
         let by_history = |usage: &Usage| now.min(from_seconds(usage.used) + WRITTEN_EVERY + DELAY);

@@ -1,4 +1,7 @@
-//! Decides which stored policies are those of this service. Gateways of other services may share the store.
+//! Decides which of the policies in a store belong to this service. Gateways of other services may share the store,
+//! and a new policy must not be refused because it differs from theirs.
+//!
+//! A policy does not name its service, so this is a guess from upstream endpoints and the names of operations.
 
 use std::collections::HashSet;
 
@@ -10,54 +13,62 @@ use crate::stored::policy_history::Usage;
 /// The service of a stored policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Service {
-    /// It has guarded an upstream endpoint that a route of today has.
+    /// It has guarded an upstream endpoint that the current policy has too.
     This,
-    /// It has a guarded operation in common with today's policy, so its upstream may have moved. Or it has an operation
-    /// or an endpoint in common with another policy that may be of this service.
+    /// It has a guarded operation in common with the current policy, so its upstream may have moved. Or it has an
+    /// operation or an endpoint in common with another policy that may be of this service.
     Uncertain,
+    /// It has nothing in common with any of those policies.
     Other,
 }
 
-/// One entry for each of `stored`. `serving` is known to be of this service.
+/// Returns the service of each policy in `stored`. `current` is the policy with which they are compared. `serving`
+/// is the policy that it replaces, which is known to be of this service.
 pub(super) fn classify(
     stored: &[(Usage, RuleSet)],
     serving: Option<&RuleSet>,
-    today: &PolicySet,
+    current: &PolicySet,
 ) -> Vec<Service> {
-    let endpoints = today.routes.iter().flat_map(|route| &route.upstream.endpoints);
+    let endpoints = current.routes.iter().flat_map(|route| &route.upstream.endpoints);
     let mut endpoints: HashSet<String> = endpoints.map(ToString::to_string).collect();
     let mut operations: HashSet<&str> =
-        today.routes.iter().map(|route| route.operation.as_str()).collect();
+        current.routes.iter().map(|route| route.operation.as_str()).collect();
     let served = serving.into_iter().flat_map(RuleSet::operations);
-    endpoints.extend(served.flat_map(|(_, own)| own).cloned());
+    endpoints.extend(served.flat_map(|(_, addresses)| addresses).cloned());
     let has_endpoint = |rules: &RuleSet, known: &HashSet<String>| {
-        rules.operations().flat_map(|(_, own)| own).any(|endpoint| known.contains(endpoint))
+        rules
+            .operations()
+            .flat_map(|(_, addresses)| addresses)
+            .any(|endpoint| known.contains(endpoint))
     };
     let certain: Vec<bool> = stored.iter().map(|(_, set)| has_endpoint(set, &endpoints)).collect();
-    let mut all = vec![Service::Other; stored.len()];
+    let mut services = vec![Service::Other; stored.len()];
+    // Follow the links: each policy that shares an endpoint or an operation with those found so far adds its own
+    // endpoints and operations, until no further policy is linked.
     loop {
         let is_linked = |rules: &RuleSet| {
             has_endpoint(rules, &endpoints)
                 || rules.operations().any(|(operation, _)| operations.contains(operation))
         };
-        let next = (0..all.len())
-            .find(|position| all[*position] == Service::Other && is_linked(&stored[*position].1));
-        let Some(next) = next else { return all };
-        all[next] = if certain[next] { Service::This } else { Service::Uncertain };
-        for (operation, own) in stored[next].1.operations() {
+        let next = (0..services.len()).find(|position| {
+            services[*position] == Service::Other && is_linked(&stored[*position].1)
+        });
+        let Some(next) = next else { return services };
+        services[next] = if certain[next] { Service::This } else { Service::Uncertain };
+        for (operation, addresses) in stored[next].1.operations() {
             operations.insert(operation);
-            endpoints.extend(own.iter().cloned());
+            endpoints.extend(addresses.iter().cloned());
         }
     }
 }
 
-/// The guarded operations of other services on this store. An uncertain policy counts as one of this service, because a
-/// wrong guess would hide the records of a removed route.
+/// The guarded operations of other services on this store. An uncertain policy counts as one of this service.
+/// Otherwise a wrong guess would hide the records of a route that this service has removed.
 pub fn operations_of_other_services(
     stored: &[(Usage, RuleSet)],
-    today: &PolicySet,
+    current: &PolicySet,
 ) -> HashSet<String> {
-    let policies = stored.iter().zip(classify(stored, None, today));
+    let policies = stored.iter().zip(classify(stored, None, current));
     let others = policies.filter(|(_, service)| *service == Service::Other);
     others
         .flat_map(|((_, rules), _)| rules.operations())

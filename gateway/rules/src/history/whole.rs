@@ -1,4 +1,7 @@
-//! The policies of one service, prepared for the comparison with a new policy.
+//! Prepares the policies that have served for the comparison with a new policy: sorts them, drops those of other
+//! services, and reads the *rules* (sets of key settings) of their routes.
+//!
+//! The judge of policy changes uses the result to check that the new policy still finds the earlier records.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -19,14 +22,16 @@ use crate::time::from_seconds;
 
 /// What the judge knows about the policies that have served.
 pub struct History {
-    /// The serving one, and then the stored ones of this service. The one that was used last comes first.
+    /// The serving policy, and then the stored ones that may be of this service. The one that was used last comes
+    /// first.
     pub(crate) policies: Vec<ServedPolicy>,
-    /// The form of their rules.
+    /// How detailed their rules are. The rules of the new policy must have the same form to be compared.
     pub(crate) form: Form,
+    /// Which earlier policies may be missing.
     pub(super) extent: Extent,
-    /// A policy that was last used after this time is not missing. `None` if any may be missing.
+    /// The history has every policy that was used after this time. `None` if any policy may be missing.
     complete_since: Option<SystemTime>,
-    /// Whether it is from a file. A gateway will judge the change again.
+    /// Whether the source is a policy's files or a saved `/status`. A gateway will then judge the change again.
     pub(crate) is_of_files: bool,
     /// The authenticators that have been tried, and have never identified a caller.
     pub(crate) dead_authenticators: Vec<Callers>,
@@ -35,7 +40,7 @@ pub struct History {
 }
 
 impl History {
-    /// For the comparison with the policy `after`.
+    /// Prepares `source` for the comparison with the new policy `after`.
     pub fn new(source: KeyHistory, after: Policy<'_>) -> Self {
         let secrets = &after.settings.secrets;
         // Compatible secrets lose no keys, so they count as equal.
@@ -46,7 +51,7 @@ impl History {
         })
     }
 
-    /// For a new policy whose namespace and secrets are not known.
+    /// Like `new`, for a new policy whose namespace and secrets are not known. Those two are then not compared.
     pub fn without_settings(source: KeyHistory, after: Policy<'_>) -> Self {
         Self::with(source, after, |_, rule| {
             rule.namespace = None;
@@ -54,7 +59,8 @@ impl History {
         })
     }
 
-    /// A serving policy of which only the epochs are known, as in a saved `/status`.
+    /// The history of a serving policy of which only the *epochs* are known, as in a saved `/status`. An epoch
+    /// describes the key settings of a route, but not its retention or its overlaps.
     pub(crate) fn of_epochs(routes: Vec<(RouteOutline, Option<Epoch>)>) -> Self {
         let rules = |outline: &RouteOutline, epoch: Epoch| RouteRules {
             own: epoch.rule(Form::Status),
@@ -79,7 +85,7 @@ impl History {
         }
     }
 
-    /// `adjust` is applied to each rule, and gets the rule set that has it.
+    /// Builds the history. `adjust` is called for each rule, together with the stored policy that has the rule.
     fn with(source: KeyHistory, after: Policy<'_>, adjust: impl Fn(&RuleSet, &mut Rule)) -> Self {
         let KeyHistory { serving, mut stored, extent, dead_scopes, without_records, is_of_files } =
             source;
@@ -94,9 +100,10 @@ impl History {
             .filter_map(|route| Some((route.operation.as_str(), route.guard.as_ref()?)))
             .collect();
         let stored = stored.into_iter().map(|(usage, set)| (Some(usage), set)).zip(services);
-        let all = serving.map(|set| ((None, set), Service::This)).into_iter().chain(stored);
+        let classified = serving.map(|set| ((None, set), Service::This)).into_iter().chain(stored);
         let mut policies = Vec::new();
-        for ((usage, set), service) in all.filter(|(_, service)| *service != Service::Other) {
+        for ((usage, set), service) in classified.filter(|(_, service)| *service != Service::Other)
+        {
             let mut routes = set.routes(|operation| guards.get(operation).copied());
             let guarded = routes.iter_mut().filter_map(|(_, rules)| rules.as_mut());
             guarded.flat_map(RouteRules::all_mut).for_each(|rule| adjust(&set, rule));
@@ -123,7 +130,7 @@ impl History {
         self.policies.first().filter(|policy| !policy.is_stored())
     }
 
-    /// Whether it has every policy that has served within this time before `now`.
+    /// Whether it has every policy that has served within `span` before `now`.
     pub(crate) fn covers(&self, span: Duration, now: SystemTime) -> bool {
         self.complete_since.is_some_and(|since| since + span <= now)
     }
@@ -133,35 +140,38 @@ impl History {
         self.policies.iter().any(|policy| policy.routes_with(operation).next().is_some())
     }
 
-    /// The patterns by which the policies have treated some requests of `route` differently from others.
+    /// The patterns of the earlier routes that may have had requests of `route`, and those of their overlaps. They
+    /// divide the requests of `route` into groups that the policies have treated alike.
     pub(crate) fn patterns_near(&self, route: &RequestPattern) -> Vec<RequestPattern> {
-        let mut all = Vec::new();
+        let mut patterns = Vec::new();
         for policy in &self.policies {
             for position in policy.coverage.routes_near(route) {
-                all.push(policy.coverage.routes()[position].pattern());
+                patterns.push(policy.coverage.routes()[position].pattern());
                 let overlaps = policy.routes[position].iter().flat_map(|route| &route.overlaps);
-                all.extend(overlaps.flat_map(|overlap| overlap.rule.requests.patterns()));
+                patterns.extend(overlaps.flat_map(|overlap| overlap.rule.requests.patterns()));
             }
         }
-        all
+        patterns
     }
 
-    /// The guards that `after` lacks.
+    /// Reports the guards that the new policy `after` removes. It is compared with the serving policy, or at
+    /// startup with the stored policies that have served last.
     pub fn removed_guards(&self, after: Policy<'_>, now: SystemTime) -> GuardReview {
         if let Some(serving) = self.serving() {
             let notes = removed::removed_guards(&serving.coverage, after.coverage);
             return GuardReview { notes, ..GuardReview::default() };
         }
-        let is_own = |policy: &&ServedPolicy| {
+        let is_of_this_service = |policy: &&ServedPolicy| {
             !policy.may_be_of_other_service || self.has_only_other_upstreams()
         };
-        let own: Vec<_> = (self.policies.iter().filter(is_own))
+        let stored: Vec<_> = (self.policies.iter().filter(is_of_this_service))
             .filter_map(|policy| Some((policy.usage.as_ref()?, &policy.coverage)))
             .collect();
-        removed::review_start(&own, after.coverage, now)
+        removed::review_start(&stored, after.coverage, now)
     }
 
-    /// Whether no policy has an upstream endpoint of today. That happens when all upstreams of a service move.
+    /// Whether no earlier policy has an upstream endpoint in common with the new one. That happens when all
+    /// upstreams of a service move.
     pub(super) fn has_only_other_upstreams(&self) -> bool {
         self.policies.iter().all(|policy| policy.may_be_of_other_service)
     }

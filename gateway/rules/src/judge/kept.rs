@@ -1,8 +1,12 @@
-//! What an old rule keeps.
+//! Works out what an old rule must keep, and finds the overlaps that have more or less than that. See "What an old
+//! rule keeps" and "Overlaps that grow" in `docs/reference/overlaps.md`.
 //!
-//! A table in `overlap` takes each setting that it omits from its route, so it can grow when the route changes. Once it
-//! has served like that, it may be the only protection of the further requests. So it stays as it served, unless its
-//! rule can mistake a new request for a retry.
+//! An *overlap* keeps an old *rule* (one set of key settings) in use after a change. Its table in the policy takes
+//! each setting that it omits from its route. So it *grows* if the route later gets more requests, a longer
+//! retention or a `scope_fallback`. The *original* is the rule as it was before it became an overlap.
+//!
+//! Once an overlap has served in its grown form, it may be the only protection of the further requests. So it stays
+//! as it has served, unless its rule can mistake a new request for a retry.
 
 use std::time::Duration;
 
@@ -13,7 +17,8 @@ use crate::history::EarlierRoute;
 use crate::route::Overlap;
 use crate::rule::{Callers, Part, Rule};
 
-/// One way in which an overlap differs from what it should be.
+/// One way in which an overlap differs from what it should be. `TooShort` is the problem `overlap-too-short`. The
+/// others are `overlap-too-wide`: the overlap is wider than the rule that served.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Flaw {
     /// It applies to some requests of this pattern, which the rule never had.
@@ -28,7 +33,7 @@ pub enum Flaw {
     TooShort(Time),
 }
 
-/// A time that an overlap has, and the one that it should have.
+/// A duration of an overlap, such as its `retention`, and the value that it should have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Time {
     pub(crate) setting: &'static str,
@@ -36,9 +41,11 @@ pub struct Time {
     pub(crate) should_be: Duration,
 }
 
-/// The rule of an overlap that has `served`, without anything that it has inherited from later routes.
+/// Undoes the growth of an overlap. Returns its rule `served` with the retention and `only_forms` of the
+/// `original`, and without `scope_fallback` if the original had none. What is not known about the original stays as
+/// it has served.
 pub(super) fn as_at_first(served: &Rule, original: &Rule) -> Rule {
-    // Releases up to 0.5.0 store only the epoch of an overlap.
+    // Releases up to 0.5.0 store only the epoch of an overlap, so its other settings must come from the original.
     if served.toml.is_none() {
         return original.clone();
     }
@@ -54,36 +61,41 @@ pub(super) fn as_at_first(served: &Rule, original: &Rule) -> Rule {
 }
 
 impl Case<'_, '_> {
-    /// The rule that the new route needs in place of an overlap that has `served`. `None` if the request needs none.
+    /// The rule that the new route must keep for an overlap of the earlier route `from`. `served` is the overlap's
+    /// rule as it has served. `None` if this request needs no such rule, because the overlap got it only by
+    /// growing.
     pub(super) fn kept_by(
         &self,
         from: EarlierRoute<'_>,
         served: &Rule,
         original: &Rule,
     ) -> Option<Rule> {
-        // With the keys and callers of its route, it has protected no further request on its own. But the records of
-        // further requests have its fingerprint.
-        let own = &from.rules.own;
-        let adds_nothing =
-            !own.may_be_merged_by(served) && !served.has_only_changed(own, Part::Fingerprint);
+        // An overlap with the same key and scope settings as its route has protected no further request on its own,
+        // so it can shrink again. The exception is one that differs only in the fingerprint, because the records of
+        // the further requests have that fingerprint.
+        let route_rule = &from.rules.own;
+        let adds_nothing = !route_rule.may_be_merged_by(served)
+            && !served.has_only_changed(route_rule, Part::Fingerprint);
         if self.can_do_harm(served, original) || adds_nothing || served.toml.is_none() {
             return (!self.before.is_outside_of(served)).then(|| as_at_first(served, original));
         }
+        // The overlap stays as it has served, with the retention of the original if that is known.
         Some(Rule { retention: original.retention.or(served.retention), ..served.clone() })
     }
 
+    /// Whether the overlap, as it is or as it was at first, can mistake a new request for a retry.
     fn can_do_harm(&self, overlap: &Rule, original: &Rule) -> bool {
         [overlap, original].into_iter().any(|rule| self.rules.own.may_be_misled_by(rule))
     }
 
-    /// The flaw of an overlap of the new route.
+    /// The first way in which an overlap of the new route is too wide or too short for this request.
     pub(super) fn flaw_of(&self, overlap: &Overlap, samples: &Samples) -> Option<Flaw> {
         let has_fallback = !self.guard.overlap.rules()[overlap.position].fallback().is_empty();
         self.excess_of(&overlap.rule, has_fallback, samples)
             .or_else(|| self.shortfall_of(&overlap.rule))
     }
 
-    /// What the running overlaps of an earlier route have had beyond their rules.
+    /// The ways in which the running overlaps of the earlier route `from` are too wide for this request.
     pub(super) fn excesses_of(&self, from: EarlierRoute<'_>, samples: &Samples) -> Vec<Flaw> {
         let running = from.rules.overlaps_for(self.request).filter(|old| self.now < old.until);
         let excess = |Overlap { rule, .. }: &Overlap| {
@@ -93,7 +105,8 @@ impl Case<'_, '_> {
         running.filter_map(excess).collect()
     }
 
-    /// What the rule of an overlap has beyond the rule that served, if that can do harm.
+    /// The first way in which an overlap's `rule` is wider than its original. `None` also if the rule cannot
+    /// mistake a new request for a retry, because growth is then harmless.
     fn excess_of(&self, rule: &Rule, has_fallback: bool, samples: &Samples) -> Option<Flaw> {
         let own = &self.rules.own;
         let original = self.before.original_of(rule).map_or(rule, |original| original.rule);
@@ -106,34 +119,37 @@ impl Case<'_, '_> {
         if has_fallback && original.lacks_fallback() {
             return Some(Flaw::FurtherCallers);
         }
+        // The remaining checks matter only for a rule that derives its keys.
         if !own.keeps_short_retention_of(original) {
             return None;
         }
         if original.only_forms == Some(true) && rule.only_forms == Some(false) {
             return Some(Flaw::NotOnlyForms);
         }
-        let (is, was) = rule.retention.zip(original.retention)?;
+        let (times, original_times) = rule.retention.zip(original.retention)?;
         let longer =
             |setting, is, should_be| (is > should_be).then_some(Time { setting, is, should_be });
-        let time = longer("retention", is.usual, was.usual)
-            .or(longer("retention_max", is.max, was.max).filter(|_| rule.key.may_request_retention))
-            .or(longer("refuse_for", is.refuse_for, was.refuse_for));
+        let time = longer("retention", times.usual, original_times.usual)
+            .or(longer("retention_max", times.max, original_times.max)
+                .filter(|_| rule.key.may_request_retention))
+            .or(longer("refuse_for", times.refuse_for, original_times.refuse_for));
         time.map(Flaw::TooLong)
     }
 
-    /// The time by which the rule of an overlap forgets its records sooner than the route promises.
+    /// Whether an overlap's `rule` forgets its records sooner than the route promises. That is no flaw if the rule
+    /// has no records of its own, or if it keeps the shorter time of a derived key on purpose.
     fn shortfall_of(&self, rule: &Rule) -> Option<Flaw> {
         let own = &self.rules.own;
         if !own.gives_second_record(rule) || own.keeps_short_retention_of(rule) {
             return None;
         }
-        let (is, route) = rule.retention.zip(own.retention)?;
+        let (times, route_times) = rule.retention.zip(own.retention)?;
         let shorter =
             |setting, is, should_be| (is < should_be).then_some(Time { setting, is, should_be });
-        let time = shorter("retention", is.usual, route.usual).or(shorter(
+        let time = shorter("retention", times.usual, route_times.usual).or(shorter(
             "refuse_for",
-            is.refuse_for,
-            route.refuse_for,
+            times.refuse_for,
+            route_times.refuse_for,
         ));
         time.map(Flaw::TooShort)
     }

@@ -1,4 +1,8 @@
-//! Lists the old rules that one request still needs, and says what the new policy does about each.
+//! Lists the old rules by which one request must still be looked up, and decides for each whether the new policy
+//! covers it.
+//!
+//! A *rule* is one set of key settings. An old rule was either the *own rule* of an earlier route, or the rule of
+//! one of that route's overlaps. See "How a change is judged" in `docs/reference/overlaps.md`.
 
 use std::collections::BTreeSet;
 
@@ -9,10 +13,12 @@ use crate::history::EarlierRoute;
 use crate::route::Overlap;
 use crate::rule::Rule;
 
-/// Where an old rule stands among those of its route. A request is looked up by the oldest rule first.
+/// Sorts the old rules of one earlier route in the order in which a request is looked up: the overlaps, the oldest
+/// first, and then the route's own rule.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Order {
-    /// `original` is the position of the policy that has its original. One overlap can stand for rules of several
+    /// `position` is the overlap's index in its route. `original` is the index in the history of the policy that
+    /// has the rule as it was at first. It is part of the order because one overlap can stand for rules of several
     /// policies, each with its own retention.
     Overlap {
         position: usize,
@@ -22,11 +28,13 @@ pub(super) enum Order {
 }
 
 impl<'a> Case<'a, '_> {
-    /// The rules of one earlier route whose records the new route's own rule does not find.
+    /// The rules of the earlier route `from` that may have a record of this request which the new route's own rule
+    /// does not find.
     pub(super) fn old_rules(&self, from: EarlierRoute<'a>) -> Vec<(Order, OldRule<'a>)> {
         let own = &self.rules.own;
-        let mut all = Vec::new();
-        // Whether the new route's own rule is one of the running overlaps that were passed so far.
+        let mut needed = Vec::new();
+        // Becomes true when the loop reaches a running overlap whose rule the new route has as its own. The route
+        // then returns to that rule, and the rules that follow are the newer ones that it rolls back.
         let mut is_rollback = false;
         for overlap in from.rules.overlaps_for(self.request) {
             let Some(served_as) = self.use_of(from, overlap) else { continue };
@@ -39,26 +47,29 @@ impl<'a> Case<'a, '_> {
             {
                 let original = original.map(|original| original.position);
                 let order = Order::Overlap { position: overlap.position, original };
-                all.push((order, self.judged(from, rule, served_as, is_rollback)));
+                needed.push((order, self.judged(from, rule, served_as, is_rollback)));
             }
         }
+        // The earlier route's own rule is needed for as long as one of its records may exist.
         let rule = &from.rules.own;
         if !own.finds_records_of(rule)
             && !self.was_only_tried(from, rule)
             && let Some(last_record) = self.last_record(rule)
         {
             let served_as = ServedAs::OwnRule { last_record };
-            all.push((Order::OwnRule, self.judged(from, rule.clone(), served_as, is_rollback)));
+            needed.push((Order::OwnRule, self.judged(from, rule.clone(), served_as, is_rollback)));
         }
-        all
+        needed
     }
 
-    /// `None` if the overlap of this earlier route is no longer in use.
+    /// How the earlier route `from` uses this overlap now. `None` if it is no longer in use.
     fn use_of(&self, from: EarlierRoute<'_>, overlap: &Overlap) -> Option<ServedAs> {
         let until = overlap.until;
         if self.now < until {
             return Some(ServedAs::Overlap { until });
         }
+        // After its end, an overlap is still needed to compare retries with the records that have its old
+        // fingerprint.
         let last_record = until + from.rules.record_lifetime(self.guard);
         let mut in_use = from.rules.rules_for(self.request, self.now).into_iter();
         let is_needed = in_use.any(|other| other.needs_fingerprint_of(&overlap.rule));
@@ -66,6 +77,8 @@ impl<'a> Case<'a, '_> {
             .then_some(ServedAs::EndedOverlap { until, last_record })
     }
 
+    /// Decides whether `rule` is found by an overlap, or else whether its loss is accepted. The caller fills in
+    /// `requests`.
     fn judged(
         &self,
         from: EarlierRoute<'a>,
@@ -84,13 +97,15 @@ impl<'a> Case<'a, '_> {
         old
     }
 
-    /// The position of the new route's overlap that has this rule.
+    /// The position of the new route's overlap that covers `rule`, or why there is none. Of several, the one that
+    /// ends last counts.
     fn overlap_with(&self, rule: &Rule, served_as: ServedAs) -> Result<usize, Loss> {
         let overlaps = self.rules.overlaps_for(self.request);
-        let finding = overlaps.filter(|overlap| overlap.rule.finds_records_of(rule));
+        let covering = overlaps.filter(|overlap| overlap.rule.finds_records_of(rule));
         let end_of_retries = self.now + self.guard.client_retries_for.unwrap_or_default();
-        match finding.max_by_key(|overlap| overlap.until) {
-            // An operator may shorten an overlap that is running, but not a new one.
+        match covering.max_by_key(|overlap| overlap.until) {
+            // A new overlap must last until clients stop retrying. An operator may shorten one that is running
+            // already.
             Some(overlap) if overlap.until <= end_of_retries && served_as.is_own_rule() => {
                 Err(Loss::EndsEarly(overlap.until))
             }

@@ -1,4 +1,9 @@
-//! Judges each route of the new policy, by the samples of its requests.
+//! The entry point of the judge of policy changes. For each guarded route of the new policy, it checks that retries
+//! will still find their records.
+//!
+//! A route can match any number of requests, so the judge tries *samples*: one host, method and path for each group of
+//! requests that all policies treat alike. It judges each sample as a `Case`, and collects the results in the
+//! route's `Verdict`. A *rule* is one set of key settings, and an *overlap* keeps an old rule in use.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
@@ -11,14 +16,18 @@ use crate::history::{History, RequestHistory};
 use crate::policy::Policy;
 use crate::route::RouteRules;
 
-/// One verdict for each guarded route of the policy `after`.
+/// Returns one verdict for each guarded route of the new policy `after`.
 pub fn judge<'a>(history: &'a History, after: Policy<'a>, now: SystemTime) -> Vec<Verdict<'a>> {
+    // `equal_policies` begins with the positions of all policies of this service. In the end it has only those that
+    // look up every sample by the same rules as the new policy.
     let policies = history.policies.iter().enumerate();
     let of_service = policies.filter(|(_, policy)| !policy.may_be_of_other_service);
     let mut equal_policies: BTreeSet<usize> = of_service.map(|(position, _)| position).collect();
     let mut verdicts: Vec<_> = (0..after.set.routes.len())
         .filter_map(|position| judge_route(history, after, position, now, &mut equal_policies))
         .collect();
+    // At startup, a policy that has served before is never refused, because an old gateway must be able to restart
+    // during a roll-out. Only a startup or a comparison with the store has no serving policy.
     let starts_again = history.serving().is_none() && !equal_policies.is_empty();
     if starts_again {
         for old in verdicts.iter_mut().flat_map(|verdict| &mut verdict.old_rules) {
@@ -30,8 +39,10 @@ pub fn judge<'a>(history: &'a History, after: Policy<'a>, now: SystemTime) -> Ve
     verdicts
 }
 
-/// `None` if the route at this position is not guarded. Removes from `equal_policies` those that have treated one of its
-/// requests differently.
+/// Judges the route at `position` in the new policy. `None` if it is not guarded.
+///
+/// Also removes from `equal_policies` each policy that has not looked up all of the route's requests by the same
+/// rules.
 fn judge_route<'a>(
     history: &'a History,
     after: Policy<'a>,
@@ -43,13 +54,14 @@ fn judge_route<'a>(
     let guard = route.guard.as_ref()?;
     let rules = RouteRules::of(after, route, history.form)?;
     let samples = samples_of(history, after, position, &rules);
+    // These six collections become the fields of `Verdict`, which describes them.
     let mut old_rules = BTreeMap::new();
     let mut predecessors = BTreeMap::new();
     let mut flaws = BTreeMap::new();
     let mut narrowed = BTreeSet::new();
     let mut only_tried = BTreeMap::new();
     let mut last_records = BTreeMap::new();
-    for (number, request) in samples.list().iter().enumerate() {
+    for (sample_index, request) in samples.list().iter().enumerate() {
         let before = RequestHistory::new(history, request);
         let latest = before.latest(route.operation.as_str());
         let case = Case { history, guard, rules: &rules, request, before, latest, now };
@@ -57,6 +69,7 @@ fn judge_route<'a>(
             let mut routes = case.before.routes.iter();
             routes.any(|route| route.position == *position && case.has_same_rules_as(route))
         });
+        // Collect the old rules that this sample needs, from each route that the new one replaces.
         for from in &case.latest {
             let operation = from.rules.own.operation.as_str();
             predecessors.entry(operation).or_insert(from.rules);
@@ -66,25 +79,33 @@ fn judge_route<'a>(
                 only_tried.entry(operation).or_insert(&from.rules.own);
             }
             for (order, old) in case.old_rules(*from) {
+                // Samples that need the same rule with the same outcome share one entry. The key also sorts the
+                // entries.
                 let key = (from.position, operation, order, old.served_as, old.outcome);
-                old_rules.entry(key).or_insert(old).requests.insert(number);
+                old_rules.entry(key).or_insert(old).requests.insert(sample_index);
             }
         }
+        // Note how long each new overlap is needed, for the warning that its `until` is too early.
         for overlap in rules.overlaps_for(request) {
             let known = last_records.get(&overlap.position).copied();
             if let Some(last) = known.max(case.last_record(&overlap.rule)) {
                 last_records.insert(overlap.position, last);
             }
         }
-        // The sample of a variant also stands for spellings that the rule has had.
+        // Look for overlaps that are too wide or too short. A sample for another spelling of a path (`variants`)
+        // cannot show that, because it also stands for spellings that the old rule did have.
         if !request.is_variant {
             let running = rules.overlaps_for(request).filter(|overlap| now < overlap.until);
-            let found: Vec<_> = running
+            let new_flaws: Vec<_> = running
                 .filter_map(|overlap| Some((overlap.position, case.flaw_of(overlap, &samples)?)))
                 .collect();
-            let served = case.latest.iter().flat_map(|from| case.excesses_of(*from, &samples));
-            narrowed.extend(served.filter(|excess| found.iter().all(|(_, flaw)| flaw != excess)));
-            for (position, flaw) in found {
+            let earlier_flaws =
+                case.latest.iter().flat_map(|from| case.excesses_of(*from, &samples));
+            // A flaw that the earlier overlaps had, and the new ones lack, has been corrected by this change.
+            narrowed.extend(
+                earlier_flaws.filter(|excess| new_flaws.iter().all(|(_, flaw)| flaw != excess)),
+            );
+            for (position, flaw) in new_flaws {
                 flaws.entry(position).or_insert(flaw);
             }
         }

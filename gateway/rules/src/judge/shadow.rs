@@ -1,7 +1,9 @@
-//! Finds the rules that have served only in shadow mode. They have protected nothing, so no retry depends on them.
+//! Finds the old rules (sets of key settings) that have served only in shadow mode, and so need no overlap. They
+//! have protected nothing, so no retry depends on them. See "Rules from shadow mode" in
+//! `docs/reference/overlaps.md`.
 //!
-//! Shadow mode is for trying a key. If a wrong key stayed in force as an overlap, it would go on mistaking new requests
-//! for retries.
+//! Shadow mode is for trying a key. If a wrong key stayed in force as an overlap, it would go on mistaking new
+//! requests for retries.
 
 use oncegate_policy::routes::record_lifetime;
 
@@ -10,16 +12,19 @@ use crate::history::EarlierRoute;
 use crate::rule::Rule;
 
 impl Case<'_, '_> {
-    /// Whether no record that was made under enforcement depends on this rule of the route `from`.
+    /// Whether `rule` of the earlier route `from` has served only in shadow mode. That is not so if it may be
+    /// finding live records from a time when the request was enforced, or if the history is too short to tell.
     pub(super) fn was_only_tried(&self, from: EarlierRoute<'_>, rule: &Rule) -> bool {
         if !from.rules.is_shadow {
             return false;
         }
-        // A file does not show what came before it, so the gateway decides. An overlap suggests that something did.
+        // A file does not show whether the rule was enforced before. The route's own rule is accepted here, and the
+        // gateway decides later. The rule of an overlap is not, because an overlap suggests that it was enforced.
         if self.history.is_of_files {
             return std::ptr::eq(rule, &from.rules.own);
         }
-        // The latest routes are judged themselves.
+        // Find the enforced rules whose records are alive, and are not found by the new route's own rule. The
+        // routes that the new one replaces are left out, because their rules are judged separately.
         let is_latest = |route: &EarlierRoute<'_>| {
             self.latest.iter().any(|latest| latest.position == route.position)
         };
@@ -29,14 +34,17 @@ impl Case<'_, '_> {
         let enforced = self.before.routes.iter().filter(has_live_records);
         let mut enforced_rules = (enforced.flat_map(|route| route.rules.all_for(self.request)))
             .filter(|enforced| !self.rules.own.finds_records_of(enforced));
-        // Records from shadow mode have a shorter life, so the new route is the better guess for a missing policy.
+        // The history must reach back for as long as a record can live, or it may have forgotten an enforced
+        // policy. Records from shadow mode have a shorter life, so the new route is the better guess for such a
+        // policy.
         let lifetime = from.rules.record_lifetime(self.guard).max(record_lifetime(self.guard));
         self.history.covers(lifetime, self.now)
             && !enforced_rules.any(|enforced| self.may_stand_for(from, rule, enforced))
     }
 
-    /// Whether `from` may be finding the records of an `enforced` rule through its `rule`. The two need not be equal: a
-    /// route can get a further plugin or a new build without an overlap.
+    /// Whether the route `from` may be finding the records of the `enforced` rule through its `rule`. The two rules
+    /// need not be equal, because a route can get a further plugin or a new build without an overlap. So the same
+    /// operation is enough, unless another rule of `from` is the enforced one.
     fn may_stand_for(&self, from: EarlierRoute<'_>, rule: &Rule, enforced: &Rule) -> bool {
         let has_other_rule =
             || from.rules.all_for(self.request).any(|other| other.repeats(enforced));

@@ -1,4 +1,9 @@
-//! What the judge says about one route.
+//! The result of judging a change of policy, for one route: which old rules it needs, whether its overlaps cover
+//! them, and when those overlaps should end.
+//!
+//! A *rule* is one set of key settings. A route looks a request up by its *own rule*, and by the old rule of each
+//! *overlap* until that ends. The module `review` turns verdicts into refusals and warnings, and `oncegate overlap`
+//! turns them into tables in the policy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
@@ -13,7 +18,7 @@ use crate::rule::{Part, Rule};
 
 /// How long the old policy may go on serving after an overlap is written.
 const ROLL_OUT: Duration = Duration::from_secs(24 * 60 * 60);
-/// An overlap that is written already is kept, if it leaves this much time for the roll-out.
+/// An overlap that is in the file already keeps its end, if that leaves this much time for the roll-out.
 const ROLL_OUT_MIN: Duration = Duration::from_secs(60 * 60);
 
 /// The verdict on one guarded route of the new policy.
@@ -22,33 +27,35 @@ pub struct Verdict<'a> {
     pub route: &'a Route,
     /// Its guard.
     pub guard: &'a Guard,
-    /// Its rules.
+    /// Its own rule, and its overlaps.
     pub rules: RouteRules,
-    /// Its requests.
+    /// A few requests that stand for all of its requests.
     pub samples: Samples,
-    /// The routes that have had these requests, by their operation.
+    /// The routes that it replaces for some of these requests, by their operation.
     pub predecessors: BTreeMap<&'a str, &'a RouteRules>,
     /// The old rules that it needs. Those of one predecessor are in their order, the oldest first.
     pub old_rules: Vec<OldRule<'a>>,
-    /// What overlaps have had while they served, and no longer have.
+    /// The ways in which the earlier overlaps were too wide, and the new ones no longer are.
     pub(crate) narrowed: BTreeSet<Flaw>,
-    /// The predecessors' own rules that need no overlap, because they have served only in shadow mode.
+    /// The predecessors' own rules that need no overlap, because they have served only in shadow mode. The map's
+    /// key is the operation.
     pub(crate) only_tried: BTreeMap<&'a str, &'a Rule>,
-    /// By the position of the overlap.
+    /// The first flaw of each running overlap that is too wide or too short, by the overlap's position.
     pub(crate) flaws: BTreeMap<usize, Flaw>,
-    /// When the last record that only its rule has made expires, by the position of the overlap.
+    /// For each overlap, by its position: when the last record expires that was made while its rule was a route's
+    /// own.
     pub(crate) last_records: BTreeMap<usize, SystemTime>,
 }
 
 /// A rule that has served, and whose records the route's own rule does not find.
 pub struct OldRule<'a> {
-    /// The route that had it.
+    /// The earlier route that had it.
     pub from: EarlierRoute<'a>,
     /// The settings that an overlap must have.
     pub rule: Rule,
-    /// What it was in that route.
+    /// Whether it was that route's own rule or an overlap.
     pub served_as: ServedAs,
-    /// The positions of the samples that need it.
+    /// The requests that need it, as positions in the verdict's `samples`.
     pub requests: BTreeSet<usize>,
     /// What the new policy does about it.
     pub outcome: Outcome,
@@ -80,20 +87,20 @@ pub enum Outcome {
 /// How an old rule is lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Loss {
-    /// No overlap has it.
+    /// No overlap covers it.
     NoOverlap,
     /// Its overlap ends at this time, before clients stop retrying.
     EndsEarly(SystemTime),
-    /// The namespace or a secret differs, and no overlap covers that.
+    /// `store.namespace` or a secret differs, which no overlap can cover.
     OtherSettings,
 }
 
 /// Why a change is accepted although it loses an old rule. The first one that applies counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reason {
-    /// Only the old fingerprint is lost. Retries get 422, and do not run.
+    /// Only the old fingerprint of an overlap that has ended is lost. Retries get 422, and do not run.
     OnlyFingerprint,
-    /// The route returns to an earlier rule, which has stored the same requests all the time.
+    /// The route returns to the rule of its overlap, under which the same requests have been stored all along.
     Rollback,
     /// The route has `overlap = "none"`.
     OverlapNone,
@@ -101,7 +108,7 @@ pub enum Reason {
     NoRecords,
     /// The rule's authenticator has never identified a caller.
     DeadAuthenticator,
-    /// The rule may be that of another service.
+    /// The rule may belong to another service that shares the store.
     OtherService,
     /// Its records are past their retention, except for unknown and resolved outcomes.
     Expired,
@@ -110,21 +117,22 @@ pub enum Reason {
     HasServed,
 }
 
-/// The ends that suit the overlap of an old rule.
+/// Suitable values of `until` for the overlap of an old rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ends {
-    /// The earliest one that is enough.
+    /// The earliest end that is late enough.
     pub earliest: SystemTime,
-    /// The one that a new overlap gets.
+    /// The end that `oncegate overlap` gives a new overlap.
     pub usual: SystemTime,
 }
 
-/// Until when an old rule is needed if the change is postponed.
+/// Until when an old rule is needed if the change is postponed. If a route would need too many overlaps,
+/// `oncegate overlap` uses this to say how long to wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum NeededUntil {
     /// Until this time.
     Time(SystemTime),
-    /// A route's own rule goes on making records.
+    /// Waiting does not help, because it is a route's own rule, and goes on making records.
     Always,
 }
 
@@ -160,14 +168,18 @@ impl Verdict<'_> {
         if self.rules.own.gives_second_record(&old.rule) {
             return Ends { earliest: last + ROLL_OUT_MIN, usual: last + ROLL_OUT };
         }
-        // Only the fingerprint differs. The route stores the new one from the end of the overlap on, and then accepts the
-        // old one for as long as its own records can live.
+        // Only the fingerprint differs, so the overlap can end sooner. From its end on, the route stores the new
+        // fingerprint, and still accepts the old one for as long as its own records can live. That time must reach
+        // the last old record.
         let earliest = (now + retries + running).max(last - record_lifetime(self.guard));
         Ends { earliest, usual: earliest + ROLL_OUT }
     }
 
-    /// An overlap that has served keeps its end, unless only its fingerprint differed from another rule. Its records then
-    /// outlive that end, and the new route may no longer compare them for as long.
+    /// The new end of an overlap that has served, and ends at `until`.
+    ///
+    /// Usually the end stays. The exception is a rule that differs from another rule of its route only in the
+    /// fingerprint. The two share their records, so records with the old fingerprint outlive `until`, and the new
+    /// route may no longer compare them for as long.
     fn end_of_continued(&self, old: &OldRule<'_>, until: SystemTime) -> SystemTime {
         let shares_records = |other: &Rule| old.rule.has_only_changed(other, Part::Fingerprint);
         if !old.from.rules.all().any(shares_records) {
@@ -176,7 +188,10 @@ impl Verdict<'_> {
         let last_record = until + old.from.rules.record_lifetime(self.guard);
         let mut new_rules = self.old_rules.iter().map(|other| &other.rule).chain([&self.rules.own]);
         match new_rules.any(shares_records) {
+            // Another rule still finds the records. The new route accepts the old fingerprint for one lifetime of
+            // its own records after the end.
             true => until.max(last_record - record_lifetime(self.guard)),
+            // Only this overlap finds the records, so it must run until they have expired.
             false => last_record,
         }
     }

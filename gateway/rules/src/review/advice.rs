@@ -1,4 +1,5 @@
-//! Says what to do about a change that would lose keys.
+//! Tells the operator what to do about a change of policy after which retries would not find their records. The
+//! usual remedy is an *overlap*, which keeps the old key settings in use for a while.
 
 use std::path::Path;
 
@@ -6,7 +7,7 @@ use oncegate_config::internal::shell_word;
 
 use crate::rule::{Part, Rule};
 
-/// For an overlap with another key or scope, which ends at the time `until`.
+/// The warning for an overlap that has another key or scope than its route, and ends at the time `until`.
 pub fn merge_warning(until: &str) -> String {
     format!(
         "During an overlap, requests that have the same old key and scope count as one operation until {until}, even if \
@@ -15,14 +16,15 @@ pub fn merge_warning(until: &str) -> String {
     )
 }
 
-/// The command that writes the overlaps into the policy at `config`. `against` is its option of that name.
+/// The command line that writes the overlaps into the policy at `config`. `against` is the value for `--against`.
 pub fn overlap_command(config: &Path, against: &str) -> String {
     let config = config.to_string_lossy();
+    // A path that begins with `-` would be read as an option.
     let config = if config.starts_with('-') { format!("./{config}") } else { config.into_owned() };
     format!("oncegate overlap --config {} --against {}", shell_word(&config), shell_word(against))
 }
 
-/// The advice for a change that no overlap covers.
+/// The advice for a changed namespace or secret, which no overlap can cover.
 pub(super) fn for_settings(rule: &Rule, earlier: &Rule) -> String {
     match earlier.namespace.as_ref().filter(|_| rule.has_changed(earlier, Part::Namespace)) {
         Some(namespace) => format!(

@@ -1,4 +1,8 @@
-//! Says in one line for each route how it has changed. `oncegate check --against` prints these lines.
+//! Says in one line for each route how its key settings have changed, and what that means for retries.
+//! `oncegate check --against` prints these lines.
+//!
+//! A route's *predecessors* are the earlier routes that have guarded its requests. It gets one line for each of
+//! them.
 
 use std::collections::HashSet;
 
@@ -22,6 +26,8 @@ pub(super) fn differences(history: &History, verdicts: &[Verdict<'_>]) -> Vec<Di
     let mut lines = Vec::new();
     for verdict in verdicts {
         let operation = verdict.route.operation.as_str();
+        // No earlier route has guarded the route's requests, so compare it with the serving routes of the same
+        // operation.
         if verdict.predecessors.is_empty() {
             let serving = history.serving().into_iter();
             let mut before = serving.flat_map(|policy| policy.routes_with(operation));
@@ -36,12 +42,15 @@ pub(super) fn differences(history: &History, verdicts: &[Verdict<'_>]) -> Vec<Di
     lines
 }
 
+/// The line `OPERATION: CHANGES: EFFECT` for one predecessor of a route.
 fn difference(verdict: &Verdict<'_>, predecessor: &RouteRules) -> Difference {
     let changes = verdict.rules.own.changes(&predecessor.own).join("; ");
     let old_rules =
         || verdict.old_rules.iter().filter(|old| std::ptr::eq(old.from.rules, predecessor));
     let is_refused = old_rules().any(|old| matches!(old.outcome, Outcome::Refused(_)));
     let own_rules = old_rules().filter(|old| old.served_as.is_own_rule());
+    // Different requests can have different outcomes, and the greatest is shown. `None` means that the
+    // predecessor's own rule needs no overlap.
     let effect = match own_rules.map(|old| old.outcome).max() {
         _ if is_refused => {
             "retries of earlier keys would run again, so a reload is refused".to_owned()
@@ -72,7 +81,8 @@ fn difference(verdict: &Verdict<'_>, predecessor: &RouteRules) -> Difference {
     Difference { text: parts.join(": "), is_refused }
 }
 
-/// The guarded operations of the serving policy that no route continues.
+/// The guarded operations of the serving policy whose name and requests no guarded route of the new policy takes
+/// over.
 pub fn without_successor(history: &History, verdicts: &[Verdict<'_>]) -> Vec<String> {
     let mut continued = HashSet::new();
     for verdict in verdicts {

@@ -1,4 +1,7 @@
-//! The sentences of refusals and warnings.
+//! Writes the refusals and warnings about a change of policy, from the verdicts of the judge.
+//!
+//! A *rule* is one set of key settings, and an *overlap* keeps an old rule in use until a given time. An old rule
+//! is *lost* if the new route no longer looks requests up by it. `docs/reference/overlaps.md` describes each case.
 
 use std::time::SystemTime;
 
@@ -12,7 +15,7 @@ use crate::time::format_time;
 
 const RUNS_AGAIN: &str = "a retry of an earlier key would run again";
 
-/// A note for each overlap that has ended.
+/// A note for each overlap that has ended, and can be removed.
 pub fn ended_overlaps(policy: &PolicySet, now: SystemTime) -> Vec<String> {
     let mut notes = Vec::new();
     for route in &policy.routes {
@@ -67,9 +70,11 @@ pub(super) fn loss(
     }
 }
 
-/// The warning about an old rule that does not prevent the change.
+/// The warning about an old rule that does not prevent the change: an overlap covers it, or its loss is accepted.
+/// `None` if there is nothing to say.
 pub(super) fn warning(verdict: &Verdict<'_>, old: &OldRule<'_>, now: SystemTime) -> Option<String> {
     let changes = verdict.rules.own.changes(&old.rule).join("; ");
+    // `end` is when the rule's last record expires, or for a running overlap, its earlier `until`.
     let (ServedAs::OwnRule { last_record: end }
     | ServedAs::EndedOverlap { last_record: end, .. }
     | ServedAs::Overlap { until: end }) = old.served_as;
@@ -78,16 +83,16 @@ pub(super) fn warning(verdict: &Verdict<'_>, old: &OldRule<'_>, now: SystemTime)
         Outcome::Refused(_) => return None,
         Outcome::Found(position) => {
             let until = verdict.rules.overlaps[position].until;
-            let [is, was] = [until, end].map(format_time);
+            let [new_end, old_end] = [until, end].map(format_time);
             return match old.served_as {
                 ServedAs::OwnRule { .. } if !verdict.rules.own.gives_second_record(&old.rule) => {
                     Some(format!("{changes}: {}", new_fingerprint(until)))
                 }
                 ServedAs::OwnRule { .. } => {
-                    Some(format!("{changes}: earlier keys are found until {is}"))
+                    Some(format!("{changes}: earlier keys are found until {new_end}"))
                 }
                 ServedAs::Overlap { .. } if until < end => {
-                    Some(format!("its overlap now ends at {is}, and not at {was}"))
+                    Some(format!("its overlap now ends at {new_end}, and not at {old_end}"))
                 }
                 ServedAs::Overlap { .. } | ServedAs::EndedOverlap { .. } => None,
             };
@@ -143,7 +148,7 @@ pub(super) fn new_fingerprint(until: SystemTime) -> String {
     )
 }
 
-/// For the overlap that ends at the time `until`.
+/// The warning about an overlap that is too wide or too short. The overlap ends at the time `until`.
 pub(super) fn flaw(flaw: &Flaw, until: SystemTime) -> String {
     let until = format_time(until);
     let excess = match flaw {
@@ -170,7 +175,8 @@ fn wrong_time(time: &Time) -> String {
     format!("its `{}` is {is} instead of {should_be}", time.setting)
 }
 
-/// Says which retries run again, for each way in which the change narrows an overlap that has served.
+/// A warning for each group of requests that the change takes out of an overlap that has served. Their retries may
+/// run again.
 pub fn narrowed_overlaps(verdict: &Verdict<'_>) -> Vec<String> {
     let notes = verdict.narrowed.iter().filter_map(|excess| {
         let requests = match excess {

@@ -1,4 +1,8 @@
-//! All that is said about one change.
+//! Reviews a change of policy: runs the judge, and collects the refusals and warnings for all routes.
+//!
+//! A change is refused if retries would no longer find their records. The usual remedy is an *overlap*, which keeps
+//! the old key settings (the old *rule*) in use for a while. In each function, `source` has the policies that have
+//! served, and `after` is the new policy.
 
 use std::collections::HashSet;
 use std::time::SystemTime;
@@ -30,7 +34,7 @@ pub struct Review {
 pub struct ChangeReview {
     /// One line for each pair of a new route and an earlier one.
     pub differences: Vec<Difference>,
-    /// Without the advice to run `oncegate overlap`.
+    /// The refusals and warnings, without the advice to run `oncegate overlap`. `with_advice` adds that.
     pub review: Review,
     /// Whether `oncegate overlap` solves one of the problems.
     pub needs_overlap: bool,
@@ -38,20 +42,21 @@ pub struct ChangeReview {
     pub flawed_overlaps: Vec<FlawedOverlap>,
     /// The guards that a startup removes.
     pub removed_guards: RemovedGuards,
-    /// The end of those missing overlaps that would go on merging requests.
+    /// The latest end that the missing overlaps would get, among those whose old rule may give one record to
+    /// requests that the new rule tells apart.
     merges_until: Option<SystemTime>,
 }
 
 /// An overlap that is wider than the rule that served, or forgets its records too soon.
 #[derive(Clone, Debug)]
 pub struct FlawedOverlap {
-    /// That of its route.
+    /// The operation of its route.
     pub operation: String,
     /// Its end.
     pub until: SystemTime,
     /// What is wrong with it.
     pub flaw: Flaw,
-    /// The same, for people.
+    /// The flaw as a message for the operator.
     pub evidence: String,
 }
 
@@ -61,7 +66,8 @@ pub fn review(source: KeyHistory, after: Policy<'_>, now: SystemTime) -> ChangeR
     with_removed_guards(&History::new(source, after), after, notes, now)
 }
 
-/// The same, for a serving policy of which only the epochs are known, as in a saved `/status`.
+/// Like `review`, for a serving policy of which only the *epochs* (summaries of each route's key settings) are
+/// known, as in a saved `/status`.
 pub fn review_epochs(
     routes: Vec<(RouteOutline, Option<Epoch>)>,
     after: Policy<'_>,
@@ -70,7 +76,8 @@ pub fn review_epochs(
     with_removed_guards(&History::of_epochs(routes), after, Vec::new(), now)
 }
 
-/// A reload changes no setting, and itself remembers the guards that it removes.
+/// Reviews a hot reload. Unlike `review`, it has no notes about secrets and versions, which a reload cannot change.
+/// It has none about removed guards either, because the reloading gateway tracks those itself.
 pub fn review_reload(source: KeyHistory, after: Policy<'_>, now: SystemTime) -> ChangeReview {
     let history = History::new(source, after);
     ChangeReview::of(&history, &judge(&history, after, now), after, now)
@@ -82,19 +89,19 @@ fn with_removed_guards(
     notes: Vec<String>,
     now: SystemTime,
 ) -> ChangeReview {
-    let mut all = ChangeReview::of(history, &judge(history, after, now), after, now);
+    let mut change = ChangeReview::of(history, &judge(history, after, now), after, now);
     let guards = history.removed_guards(after, now);
-    all.review.notes.extend(guards.notes.into_iter().chain(notes));
-    ChangeReview { review: all.review.deduplicated(), removed_guards: guards.removed, ..all }
+    change.review.notes.extend(guards.notes.into_iter().chain(notes));
+    ChangeReview { review: change.review.deduplicated(), removed_guards: guards.removed, ..change }
 }
 
 impl Review {
-    /// The notes, or every problem.
+    /// The warnings if the change is accepted, or else every problem.
     pub fn accepted(self) -> Result<Vec<String>, Problems> {
         Problems::of(self.problems).map_or(Ok(self.notes), Err)
     }
 
-    /// Several requests, and several earlier policies, can produce the same message.
+    /// Removes repeated messages. Several requests, and several earlier policies, can produce the same one.
     #[must_use]
     pub fn deduplicated(mut self) -> Self {
         let mut problems = HashSet::new();
@@ -106,7 +113,8 @@ impl Review {
 }
 
 impl ChangeReview {
-    /// Ends the problems, or the warnings, with `command` if that helps. See [`super::overlap_command`].
+    /// Adds the advice to run `command` to the problems or the warnings, if that would help. See
+    /// [`super::overlap_command`].
     pub fn with_advice(self, command: &str) -> Review {
         let mut review = self.review;
         let warning = self.merges_until.map(|until| merge_warning(&format_time(until)));
@@ -126,12 +134,13 @@ impl ChangeReview {
         after: Policy<'_>,
         now: SystemTime,
     ) -> Self {
-        let mut all = Self { differences: differences(history, verdicts), ..Self::default() };
-        all.review.notes = messages::ended_overlaps(after.set, now);
-        verdicts.iter().for_each(|verdict| all.add(history, verdict, now));
-        Self { review: all.review.deduplicated(), ..all }
+        let mut change = Self { differences: differences(history, verdicts), ..Self::default() };
+        change.review.notes = messages::ended_overlaps(after.set, now);
+        verdicts.iter().for_each(|verdict| change.add(history, verdict, now));
+        Self { review: change.review.deduplicated(), ..change }
     }
 
+    /// Adds the refusals and warnings for one route.
     fn add(&mut self, history: &History, verdict: &Verdict<'_>, now: SystemTime) {
         let field = format!("route `{}`", verdict.route.operation);
         let mut notes = messages::rules_of_shadow_mode(history, verdict);
@@ -141,6 +150,7 @@ impl ChangeReview {
                 notes.extend(messages::warning(verdict, old, now));
                 continue;
             };
+            // In a `Problem`, `rule` is the text of the message.
             let rule = messages::loss(verdict, old, loss, now);
             self.review.problems.push(Problem { file: None, field: field.clone(), rule });
             if loss != Loss::OtherSettings {
@@ -150,6 +160,7 @@ impl ChangeReview {
                 self.merges_until = self.merges_until.max(until);
             }
         }
+        // Warn about each overlap that is no longer in use when the last record of its rule expires.
         let overlaps = verdict.guard.overlap.rules();
         for (position, last_record) in &verdict.last_records {
             if verdict.route.use_of(&overlaps[*position], *last_record).is_none() {

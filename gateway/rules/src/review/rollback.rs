@@ -1,7 +1,7 @@
-//! Decides whether an automatic rollback is safe.
+//! Decides whether the gateway may roll back to an earlier policy automatically.
 //!
-//! It refuses all that a reload refuses. It also refuses to give up keys or the protection of a route,
-//! which only an operator may decide.
+//! The review refuses all that a reload refuses. It also refuses a rollback that would give up keys or the
+//! protection of a route, because only an operator may decide that.
 
 use std::time::SystemTime;
 
@@ -20,6 +20,7 @@ pub fn review_rollback(
     after: Policy<'_>,
     now: SystemTime,
 ) -> Review {
+    // Find the requests that are guarded now, and would be forwarded without protection after the rollback.
     let lost = before.coverage.lost_in(after.coverage);
     let gaps = lost.iter().flat_map(|writes| after.coverage.gaps_in(writes));
     let problems = gaps.filter_map(|(handling, writes)| match handling {
@@ -32,7 +33,8 @@ pub fn review_rollback(
     });
     let history = History::new(source, after);
     let mut verdicts = judge(&history, after, now);
-    // `overlap = "none"` gave up the keys of an earlier change, and not those that were made since.
+    // If the earlier policy has `overlap = "none"`, the operator gave up the keys from before that policy. That is
+    // no permission to give up the keys that were made since.
     for old in verdicts.iter_mut().flat_map(|verdict| &mut verdict.old_rules) {
         if let Outcome::Accepted(loss, Reason::OverlapNone) = old.outcome {
             old.outcome = Outcome::Refused(loss);

@@ -1,4 +1,5 @@
-//! Warns of changes outside the routes: of the store, the secrets and the gateway's version. Only a restart makes them.
+//! Warns about changes outside the routes that can make retries run again: another store, other secrets, or another
+//! version of the gateway. These change only with a restart.
 
 use std::time::SystemTime;
 
@@ -13,8 +14,8 @@ use crate::stored::RuleSet;
 use crate::stored::policy_history::{Usage, in_force};
 use crate::time::{format_time, from_seconds};
 
-/// A note if the records are looked for in another place. A startup cannot say that: the new store knows nothing of the
-/// old one.
+/// A warning if the new settings look for records in another namespace or store. It must be given before the
+/// restart: a gateway that starts with the new store knows nothing of the old one.
 pub fn other_store_note(before: &StoreSettings, after: &StoreSettings) -> Option<String> {
     if before.namespace != after.namespace {
         return Some(format!(
@@ -38,7 +39,8 @@ pub(super) fn notes(history: &KeyHistory, after: Policy<'_>, now: SystemTime) ->
     dropped_secret(&history.stored, after, now).into_iter().chain(changes).collect()
 }
 
-/// Changes that come with an upgrade, or may be harmless. They never prevent a start.
+/// The warnings about other versions of built-in plugins or fingerprints, and about changed secrets of plugins.
+/// Such changes come with an upgrade, or may be harmless, so they never prevent a startup.
 fn warnings(before: &RuleSet, after: Policy<'_>) -> Vec<String> {
     let mut notes = Vec::new();
     if before.versions != (BUILTIN_VERSION, FINGERPRINT_VERSION) {
@@ -49,13 +51,13 @@ fn warnings(before: &RuleSet, after: Policy<'_>) -> Vec<String> {
         );
     }
     let is_gone = |(name, mark): &(&str, &str)| {
-        after.settings.plugin_secrets.get(*name).is_none_or(|today| today != mark)
+        after.settings.plugin_secrets.get(*name).is_none_or(|new_mark| new_mark != mark)
     };
     let gone: Vec<&str> = before.plugin_secrets().filter(is_gone).map(|(name, _)| name).collect();
     let mut plugins = after.set.plugins.values();
-    let from_file = plugins
+    let has_custom_plugin = plugins
         .any(|plugin| matches!(plugin.component, Component::File(_) | Component::Download(_)));
-    if !gone.is_empty() && from_file {
+    if !gone.is_empty() && has_custom_plugin {
         notes.push(format!(
             "secrets that plugins may use have changed ({}): a plugin that makes keys with one \
              of them now makes different keys, and retries of earlier requests run again",
@@ -65,16 +67,18 @@ fn warnings(before: &RuleSet, after: Policy<'_>) -> Vec<String> {
     notes
 }
 
-/// Warns if a former secret was removed while records made with it may still exist.
+/// Warns if records may still exist that were made with a `secrets.fingerprint` that the gateway no longer has.
 fn dropped_secret(
     remembered: &[(Usage, RuleSet)],
     after: Policy<'_>,
     now: SystemTime,
 ) -> Option<String> {
-    let own = &after.settings.secrets;
-    let others = remembered.iter().filter(|(_, rules)| !own.is_compatible_with(&rules.secrets));
-    let today = longest_record_lifetime(after.set);
-    let ends = others.map(|(used, rules)| from_seconds(used.used) + rules.record_lifetime(today));
+    let secrets = &after.settings.secrets;
+    let incompatible =
+        remembered.iter().filter(|(_, rules)| !secrets.is_compatible_with(&rules.secrets));
+    let current_lifetime = longest_record_lifetime(after.set);
+    let ends = incompatible
+        .map(|(usage, rules)| from_seconds(usage.used) + rules.record_lifetime(current_lifetime));
     let last = ends.max().filter(|end| *end > now)?;
     Some(format!(
         "until {} there may be records that were made with another `secrets.fingerprint`: unless \

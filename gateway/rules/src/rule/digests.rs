@@ -1,4 +1,8 @@
-//! Compares the settings for which a policy can declare other values to be equivalent, as with `same_keys_as`.
+//! Compares a key setting of two policies by digests, where different values can be equivalent.
+//!
+//! For example, a new build of a plugin has another digest. But with `same_keys_as`, the policy declares that it
+//! makes the same keys as the old build. So a setting has the digest of its value, and those of the values that it
+//! accepts.
 
 use oncegate_core::hex;
 use sha2::{Digest, Sha256};
@@ -6,12 +10,12 @@ use sha2::{Digest, Sha256};
 /// The digests of one setting.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Digests {
-    /// That of its value.
+    /// The digest of its value.
     pub(crate) value: String,
-    /// That of its value without the plugin settings that affect no key, such as a retention, if it has any. It cannot
-    /// replace `value`, which earlier releases compare.
+    /// The digest of its value without the plugin settings that affect no key, such as a retention. `None` if it
+    /// has no such settings. This cannot replace `value`, which earlier releases compare.
     pub(crate) of_keys: Option<String>,
-    /// Those of equivalent earlier values.
+    /// The digests of equivalent earlier values.
     pub(crate) same_as: Vec<String>,
 }
 
@@ -32,7 +36,8 @@ impl Digests {
         [&self.value].into_iter().chain(&self.of_keys)
     }
 
-    /// This is not transitive: a common earlier value does not make two settings equivalent.
+    /// Whether one of the two accepts the present value of the other. This is not transitive: a common earlier
+    /// value does not make two settings equivalent.
     pub(super) fn is_equivalent_to(&self, other: &Self) -> bool {
         self.accepts(other) || other.accepts(self)
     }

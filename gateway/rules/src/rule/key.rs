@@ -1,4 +1,5 @@
-//! The plugins of a rule, and the path parameters that they can read.
+//! Describes a route's setting `key` for the comparison of two policies: its plugins, and the path parameters that
+//! they can read. If either changes, a retry may get another key, and miss its record.
 
 use oncegate_core::hex;
 use oncegate_policy::definitions::{self, PluginProperties, PluginSpec};
@@ -10,18 +11,20 @@ use crate::policy::Policy;
 /// How many digits of a component's SHA-256 identify it.
 const COMPONENT_DIGITS: usize = 16;
 
-/// A rule's setting `key`.
+/// The setting `key` of a *rule*, which is one set of key settings.
 #[derive(Clone, Debug)]
 pub struct Key {
-    /// In the order in which they are called.
+    /// The plugins, in the order in which they are called.
     pub plugins: Vec<Plugin>,
-    /// They do not depend on the names of the plugins, so renaming one is no change.
+    /// The digests of the list. They do not depend on the names of the plugins, so renaming one is no change.
     pub(crate) digests: Digests,
-    /// The digests of the lists whose records this one finds, although they do not find all of its own. The store does
-    /// not keep them.
+    /// The digests of the plugin lists that this one extends, such as the same list without a final
+    /// `builtin:header-key`. This list finds all their records, although they do not find all of its own. The store
+    /// does not keep these digests.
     pub(crate) extended: Vec<String>,
-    /// With `only_forms`, a request that is no form skips a derived key, and goes on to the next plugin. So the setting
-    /// changes keys only if such a plugin has a successor. Releases up to 0.3.0 do not store this.
+    /// Whether `only_forms` can change a request's key. With that setting, a request that is not a form skips a
+    /// derived key, and goes on to the next plugin. So it matters only if a plugin that derives keys is followed by
+    /// another one. Releases up to 0.3.0 do not store this.
     pub(crate) depends_on_only_forms: bool,
     /// Whether a plugin is known to request a retention for some keys. The store does not keep this.
     pub(crate) may_request_retention: bool,
@@ -34,7 +37,7 @@ pub struct Plugin {
     pub name: String,
     /// Its code.
     pub component: Component,
-    /// The [`config_mark`] of its `config`.
+    /// A short digest of its `config`: see [`config_mark`].
     pub config: String,
 }
 
@@ -75,7 +78,7 @@ impl Key {
     pub(crate) fn has_more_plugins_than(&self, earlier: &Self) -> bool {
         let mut pairs = self.plugins.iter().zip(&earlier.plugins);
         self.plugins.len() > earlier.plugins.len()
-            && pairs.all(|(is, was)| is.makes_same_keys_as(was))
+            && pairs.all(|(new, old)| new.makes_same_keys_as(old))
     }
 }
 

@@ -1,9 +1,10 @@
-//! How a rule tells callers apart.
+//! Describes how a route tells callers apart, in a form in which two policies can be compared. A record is stored
+//! under its caller's *scope*, so a retry misses its record if the scope changes.
 
 use oncegate_policy::definitions::TenantField;
 use oncegate_policy::routes::{Guard, KeyRule, ScopeFallback, ScopeSource};
 
-/// A rule's `scope`, with the setting `tenant` of its authenticator.
+/// The setting `scope` of a route or an overlap, with the setting `tenant` of its authenticator.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Scope {
     /// What identifies a caller.
@@ -44,7 +45,7 @@ impl Scope {
 }
 
 impl Callers {
-    /// Those of a route's `scope`.
+    /// What identifies a caller under this `scope`.
     pub fn of(source: &ScopeSource) -> Self {
         match source.clone() {
             ScopeSource::Shared => Self::Shared,
@@ -55,9 +56,11 @@ impl Callers {
     }
 }
 
-/// The entries of the `scope_fallback` of a rule of this guard.
+/// The entries of `scope_fallback` that apply to `rule`, each as text. `rule` has the key settings of `guard`, or
+/// those of one of its overlaps.
 pub(super) fn fallback_of(guard: &Guard, rule: KeyRule<'_>) -> Vec<String> {
-    // The route's setting also serves an old scope by a header, but not another authenticator.
+    // An overlap without its own `scope_fallback` takes the route's, unless it has another authenticator than the
+    // route.
     let inherits = rule.scope.auth().is_none() || *rule.scope == guard.scope;
     let sources = rule.fallback.or(inherits.then(|| guard.fallback_sources())).unwrap_or_default();
     sources.chunks(1).map(ScopeFallback::describe_entries).collect()

@@ -1,4 +1,5 @@
-//! The settings of a rule as a policy writes them. The store keeps them, so that an overlap can repeat them.
+//! Writes a route's `scope` and `fingerprint` as TOML values. The store keeps these texts, so that
+//! `oncegate overlap` can copy the old settings into a later policy.
 
 use oncegate_config::format::quoted;
 use oncegate_policy::routes::{FingerprintRule, KeyRule, ScopeSource};
@@ -6,9 +7,9 @@ use oncegate_policy::routes::{FingerprintRule, KeyRule, ScopeSource};
 /// Values in TOML. They are only copied, and never compared.
 #[derive(Clone, Debug)]
 pub struct Toml {
-    /// That of `scope`.
+    /// The value of `scope`, such as `{ header = "x-api-key" }`.
     pub scope: String,
-    /// That of `fingerprint`.
+    /// The value of `fingerprint`, such as `{ mode = "raw" }`.
     pub fingerprint: String,
 }
 

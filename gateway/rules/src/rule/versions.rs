@@ -1,5 +1,8 @@
-//! Computes the digests of a rule's plugins: those of their current versions, and those of the earlier versions whose
-//! records they find.
+//! Computes the digests by which the key plugins of two *rules* (sets of key settings) are compared.
+//!
+//! A *version* of a plugin is one component with one `config`. Some changes of a plugin lose no records, such as a
+//! new build with `same_keys_as`, or a setting that affects no key. So a list of plugins gets the digest of its
+//! current versions, and also those of the earlier versions whose records it finds.
 
 use oncegate_core::hex;
 use oncegate_policy::definitions::{FormerComponent, PluginProperties, PluginSpec};
@@ -14,7 +17,7 @@ use crate::policy::Policy;
 /// digest, so that a mere rebuild is no change.
 pub(crate) const BUILTIN_VERSION: u32 = 1;
 
-/// How many plugins of a rule may have an earlier version. Each doubles the combinations.
+/// For how many plugins of a rule `same_keys_as` is considered. Each one doubles the number of combinations.
 const FORMERS_MAX: usize = 6;
 
 /// How exactly a rule is described. Only rules of one form can be compared.
@@ -35,10 +38,11 @@ struct Versions {
     plugin: Plugin,
     may_read_path_parameters: bool,
     may_request_retention: bool,
+    /// The version in this policy.
     now: Version,
-    /// The one that `same_keys_as` names.
+    /// The version that `same_keys_as` names.
     former: Option<Version>,
-    /// Those from before it got its `optional_scope`.
+    /// The versions that it may have had before it got its `optional_scope`.
     without_optional_scope: Vec<Version>,
 }
 
@@ -62,6 +66,8 @@ impl RulePlugins {
         Self(specs.map(|spec| Versions::new(policy, spec)).collect())
     }
 
+    /// Describes the setting `key`, with the digests of the plugin lists that are equivalent to it, or that it
+    /// extends.
     pub(super) fn key(&self, guard: &Guard, form: Form) -> Key {
         let now = self.now();
         let mut digests = Digests::of(&now.text(form));
@@ -76,7 +82,8 @@ impl RulePlugins {
             digests.add_equivalent(&former.of_keys().text(form));
         }
         let mut extended = now.without_last_header_keys();
-        // A receipt outlives its record, and only an overlap sends the earlier one.
+        // On a route with receipts, a first `optional_scope` needs an overlap. A receipt in the upstream outlives
+        // its record, and only an overlap makes the gateway send the earlier receipt.
         if !guard.receipts {
             extended.extend(self.without_optional_scope());
         }
@@ -104,31 +111,34 @@ impl RulePlugins {
         PathParameters { names, digests, is_unused }
     }
 
+    /// All plugins in their current versions.
     pub(super) fn now(&self) -> Combination<'_> {
         Combination(self.0.iter().map(|versions| &versions.now).collect())
     }
 
     /// All combinations in which at least one plugin has its earlier version.
     pub(super) fn formers(&self) -> Vec<Combination<'_>> {
-        let mut all = vec![self.now()];
+        let mut combinations = vec![self.now()];
         let changed = (self.0.iter().enumerate())
             .filter_map(|(position, versions)| Some((position, versions.former.as_ref()?)));
         for (position, former) in changed.take(FORMERS_MAX) {
-            let more: Vec<_> = all.iter().map(|others| others.with(position, former)).collect();
-            all.extend(more);
+            let more: Vec<_> =
+                combinations.iter().map(|others| others.with(position, former)).collect();
+            combinations.extend(more);
         }
-        all.split_off(1)
+        // The first combination has only current versions.
+        combinations.split_off(1)
     }
 
-    /// The lists that become today's if one of their plugins gets an `optional_scope`.
+    /// The plugin lists that become the current one if one of their plugins gets an `optional_scope`.
     fn without_optional_scope(&self) -> Vec<Combination<'_>> {
-        let mut all = Vec::new();
+        let mut combinations = Vec::new();
         for (position, versions) in self.0.iter().enumerate() {
             for earlier in &versions.without_optional_scope {
-                all.push(self.now().with(position, earlier));
+                combinations.push(self.now().with(position, earlier));
             }
         }
-        all
+        combinations
     }
 }
 
@@ -185,8 +195,8 @@ impl<'a> Combination<'a> {
         Self(versions)
     }
 
-    /// The lists that become this one if `builtin:header-key` is added at their end. The first key counts, so that
-    /// changes no request's key.
+    /// The lists that become this one if `builtin:header-key` is added at their end, once or several times. The
+    /// first plugin that finds a key wins, so that changes no request's key.
     fn without_last_header_keys(&self) -> Vec<Self> {
         let ends = (1..self.0.len()).rev().take_while(|end| self.0[*end].reads_headers_alone);
         ends.map(|end| Self(self.0[..end].to_vec())).collect()
@@ -214,7 +224,8 @@ impl<'a> Combination<'a> {
 }
 
 impl Form {
-    /// **This is a stored format,** because epochs have it, and its digest.
+    /// The text for one version of a plugin. **This is a stored format:** the epochs in the store and in `/status`
+    /// contain the text and its digest.
     pub(crate) fn text_of(self, component: &Component, config: &str) -> String {
         match (component, self) {
             (Component::Builtin(name), Self::Status) => {

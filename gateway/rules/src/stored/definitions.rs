@@ -1,5 +1,5 @@
-//! The definitions that the key rules of a policy name, as the store keeps them. With them, `oncegate overlap` can
-//! define an old plugin or authenticator again after the file was changed.
+//! The definitions of the plugins and authenticators that a policy's key settings name, as the store keeps them.
+//! With them, `oncegate overlap` can define an old plugin or authenticator again after the file was changed.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -9,12 +9,13 @@ use oncegate_policy::routes::{Guard, PolicySet, Section};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// The field with which an authenticator names the upstream of its keys.
+/// The JSON pointer to the field in which a `jwt` authenticator names the upstream that serves its signing keys.
 pub const UPSTREAM_OF_KEYS: &str = "/jwt/keys/upstream";
-/// The field with which it names an upstream to ask. That name is part of each identity.
+/// The JSON pointer to the field in which a `forward` authenticator names the upstream that it asks. That name is
+/// part of each identity.
 const UPSTREAM_OF_FORWARD: &str = "/forward/upstream";
 
-/// By `SECTION.NAME`.
+/// The definitions by `SECTION.NAME`, such as `plugin.order-key`.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Definitions(BTreeMap<String, Definition>);
 
@@ -23,24 +24,24 @@ pub struct Definitions(BTreeMap<String, Definition>);
 pub struct Definition {
     /// Its table in the policy.
     pub fields: Value,
-    /// To which its paths are relative. It is known only if the policy is read from files.
+    /// The directory to which its paths are relative. It is known only if the policy is read from files.
     #[serde(skip)]
     pub directory: Option<PathBuf>,
 }
 
 impl Definitions {
-    /// Leaves out what may be secret: the `config` of a plugin that is not built in, and an address with a query or
-    /// a user.
+    /// The definitions for the store. They leave out what may be secret: the `config` of a plugin that is not built
+    /// in, and a component's address if it has a query or a user name.
     pub(super) fn of(policy: &PolicySet) -> Self {
-        let mut all = Self::whole(policy);
+        let mut definitions = Self::whole(policy);
         for (name, spec) in &policy.plugins {
-            let definition = all.0.get_mut(&key(Section::Plugin, name));
+            let definition = definitions.0.get_mut(&key(Section::Plugin, name));
             let Some(Definition { fields: Value::Object(fields), .. }) = definition else {
                 continue;
             };
             match &spec.component {
                 Component::Builtin(_) => continue,
-                // The `@` of an `oci://` address stands before its digest.
+                // The `@` before the digest of an `oci://` address does not indicate a user name.
                 Component::Download(address)
                     if address.replace("@sha256:", "").contains(['?', '@']) =>
                 {
@@ -50,15 +51,15 @@ impl Definitions {
             }
             fields.remove("config");
         }
-        all
+        definitions
     }
 
-    /// With everything, for a policy that does not leave this process.
+    /// The complete definitions, including what may be secret. They must not leave this process.
     pub(crate) fn whole(policy: &PolicySet) -> Self {
-        let mut all = BTreeMap::new();
+        let mut definitions = BTreeMap::new();
         let mut add = |section, name: &str| {
             let table = policy.written.get(section, name)?;
-            all.entry(key(section, name)).or_insert_with(|| Definition {
+            definitions.entry(key(section, name)).or_insert_with(|| Definition {
                 fields: table.fields.clone(),
                 directory: table.file.parent().map(Path::to_owned),
             });
@@ -72,7 +73,7 @@ impl Definitions {
                 }
             }
         }
-        Self(all)
+        Self(definitions)
     }
 
     /// The definition with this name.
@@ -88,7 +89,7 @@ pub fn upstream_of(auth: &Value) -> Option<&str> {
         .find_map(|field| auth.pointer(field)?.as_str())
 }
 
-/// The plugins of the route's key rule and of its overlaps.
+/// The names of the plugins in the route's `key`, and in that of each overlap.
 pub fn key_plugins(guard: &Guard) -> impl Iterator<Item = &String> {
     guard.plugins.iter().chain(guard.overlap.rules().iter().flat_map(|old| &old.plugins))
 }

@@ -1,5 +1,8 @@
-//! The policy history: since when a store is in use, and when its gateways used which rule set. Every gateway
-//! writes it periodically, and merges what others wrote.
+//! The policy history: since when a store is in use, and when its gateways used which policy. Every gateway writes
+//! it periodically, and merges what others wrote.
+//!
+//! A policy appears here by the digest of its *rule set*, which has the key settings of its routes and is stored
+//! separately. With the history, a gateway finds the earlier policies whose records a new policy must still find.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +18,7 @@ pub const WRITTEN_EVERY: Duration = Duration::from_secs(10);
 /// so that one late write does not end it.
 pub const ACTIVE_WINDOW: u64 = 60;
 
-/// Beyond this, the least recently used rule set is evicted.
+/// How many rule sets the history remembers. Beyond this, the least recently used one is evicted.
 pub(crate) const SETS_MAX: usize = 32;
 
 /// Times are in seconds since 1970, by the gateways' clocks.
@@ -25,11 +28,11 @@ pub struct PolicyHistory {
     pub made: u64,
     /// The number of writes. It falls only if the store was replaced or restored.
     pub heartbeats: u64,
-    /// Whether the gateway that wrote it last is in the fleet's member list. Version 0.2.0 is not, and drops
-    /// this member when it writes.
+    /// Whether the gateway that wrote it last is in the fleet's member list. Release 0.2.0 is not, and drops this
+    /// field when it writes.
     #[serde(default)]
     pub writer_is_listed: bool,
-    /// By the digest of the rules.
+    /// When each rule set has served, by its digest.
     pub sets: BTreeMap<String, Usage>,
 }
 
@@ -45,11 +48,12 @@ pub struct Usage {
 }
 
 impl PolicyHistory {
-    /// Call this before [`Self::mark_used`] if a gateway begins to use the rule set. After a quick return to an earlier
-    /// set, that one is then the newest, and not the one that it replaces.
+    /// Call this before [`Self::mark_used`] if a gateway begins to use the rule set. If another set has begun since
+    /// this one did, it forgets this one's entry, so that `mark_used` gives it a new start. After a quick change
+    /// from A to B and back, A is then the newest set, and not B.
     pub fn begin(&mut self, set: &str) {
-        let Some(own) = self.sets.get(set) else { return };
-        if self.sets.values().any(|other| other.since > own.since) {
+        let Some(usage) = self.sets.get(set) else { return };
+        if self.sets.values().any(|other| other.since > usage.since) {
             self.sets.remove(set);
         }
     }
@@ -65,8 +69,8 @@ impl PolicyHistory {
         match self.sets.get_mut(set) {
             Some(known) if known.used + ACTIVE_WINDOW >= now => known.used = known.used.max(now),
             Some(_) | None => {
-                // `since` orders the starts, also within one second. Starts by a clock that is far
-                // ahead are ignored.
+                // A new period of use begins. `since` orders the starts, also within one second, so it is put after
+                // any start at the same time or slightly later. Starts by a clock that is far ahead are ignored.
                 let starts = self.sets.values().map(|other| other.since);
                 let just_now =
                     starts.filter(|start| (now..now + ACTIVE_WINDOW).contains(start)).max();
@@ -114,14 +118,16 @@ impl PolicyHistory {
     }
 }
 
-/// Selects the rule sets that serve, or served last: the newest, and those that were still used after
-/// it started. An older set was already compared with its successor.
+/// Selects the rule sets that serve, or served last. Among those that were active when the latest one was last
+/// used, these are the newest, and those that were still used after it started, as during a roll-out. An older set
+/// was already compared with its successor. `T` is whatever the caller wants back for each set.
 pub(crate) fn in_force<T>(sets: Vec<(&Usage, T)>) -> Vec<T> {
-    let used = sets.iter().map(|(set, _)| set.used).max().unwrap_or_default();
-    let recent = || sets.iter().filter(|(set, _)| set.used + ACTIVE_WINDOW >= used);
-    let newest = recent().map(|(set, _)| set.since).max().unwrap_or_default();
+    let last_use = sets.iter().map(|(set, _)| set.used).max().unwrap_or_default();
+    let recent = || sets.iter().filter(|(set, _)| set.used + ACTIVE_WINDOW >= last_use);
+    let newest_start = recent().map(|(set, _)| set.since).max().unwrap_or_default();
     let serves = |set: &Usage| {
-        set.used + ACTIVE_WINDOW >= used && (set.since == newest || set.used > newest)
+        set.used + ACTIVE_WINDOW >= last_use
+            && (set.since == newest_start || set.used > newest_start)
     };
     sets.into_iter().filter(|(set, _)| serves(set)).map(|(_, item)| item).collect()
 }

@@ -1,4 +1,8 @@
-//! The rules of one policy, as the store keeps them.
+//! The *rule set* of one policy, as the store keeps it: all routes, each with its *rules* (sets of key settings). A
+//! route has its own rule, and an old one for each overlap.
+//!
+//! Later policies are compared with it, to check that they still find its records. Gateways of other releases read
+//! and write it too, so several fields are optional, or repeat others in an older form.
 
 use std::time::Duration;
 
@@ -21,11 +25,11 @@ use crate::time::{from_seconds, since_1970};
 pub struct RuleSet {
     /// The versions of the built-in plugins and of the fingerprint format.
     pub(crate) versions: (u32, u8),
-    /// `NAME MARK, …`.
+    /// `NAME MARK, …` for the secrets that plugins may use. A *mark* is a short digest of a secret.
     plugin_secrets: String,
     pub(crate) secrets: SecretMarks,
     routes: Vec<StoredRoute>,
-    /// Releases up to 0.5.0 neither write nor read them.
+    /// The plugins and authenticators that the rules name. Releases up to 0.5.0 neither write nor read them.
     #[serde(default)]
     pub(crate) definitions: Definitions,
 }
@@ -41,8 +45,10 @@ struct StoredRoute {
 #[derive(Debug, Serialize, Deserialize)]
 struct StoredGuard {
     operation: String,
+    /// The settings of the route's own rule that decide identities and fingerprints.
     epoch: Epoch,
-    /// The end of the latest overlap in seconds since 1970, and its epoch.
+    /// The end of the latest overlap in seconds since 1970, and its epoch. This is all that releases up to 0.5.0
+    /// know about overlaps.
     overlap: Option<(u64, Epoch)>,
     /// All overlaps in that form, the oldest first, and their settings. Releases up to 0.5.0 neither write nor read
     /// them.
@@ -54,9 +60,11 @@ struct StoredGuard {
     known_for: u64,
     /// [`record_lifetime`], in seconds. Releases up to 0.3.0 neither write nor read it.
     record_lifetime: Option<u64>,
+    /// The remaining settings of the route's own rule.
     words: RuleText,
+    /// The endpoints of the route's upstream. They show which service the policy belongs to.
     endpoints: Vec<String>,
-    /// Releases up to 0.4.0 neither write nor read this and the next member.
+    /// Releases up to 0.4.0 neither write nor read this and the next field.
     is_shadow: Option<bool>,
     #[serde(default)]
     has_variants: bool,
@@ -71,12 +79,12 @@ pub struct ScopeUse {
     pub scope: Scope,
     /// In seconds since 1970: the end of the overlap that has this scope, if it is not the route's own.
     pub until: Option<u64>,
-    /// In seconds.
+    /// How long one of the records can live, in seconds.
     pub record_lifetime: u64,
 }
 
 impl RuleSet {
-    /// It has no secret.
+    /// The rule set of a policy. It contains no secret.
     pub fn of(policy: Policy<'_>) -> Self {
         let routes = policy.set.routes.iter().map(|route| StoredRoute {
             host: route.matcher.host.clone(),
@@ -93,7 +101,7 @@ impl RuleSet {
         }
     }
 
-    /// A short digest as the name, and the JSON text.
+    /// Returns the name under which the rule set is stored, which is a short digest, and its JSON text.
     pub fn text(&self) -> (String, Vec<u8>) {
         // Serialising strings, numbers and lists cannot fail.
         let text = serde_json::to_vec(self).unwrap_or_default();
@@ -105,7 +113,7 @@ impl RuleSet {
         self.record_lifetime(Duration::ZERO)
     }
 
-    /// The same, with a guess for routes whose lifetime was not stored.
+    /// Like `known_for`, but a route whose lifetime was not stored counts with at least `guess`.
     pub(crate) fn record_lifetime(&self, guess: Duration) -> Duration {
         let lifetime = |guard: &StoredGuard| match guard.record_lifetime {
             Some(seconds) => Duration::from_secs(seconds),
@@ -116,16 +124,16 @@ impl RuleSet {
 
     /// The scopes of all routes and their overlaps.
     pub fn scopes(&self) -> Vec<ScopeUse> {
-        let mut all = Vec::new();
+        let mut scopes = Vec::new();
         for guard in self.guards() {
             let overlaps = guard.overlaps().map(|(until, epoch, _)| (Some(until), epoch));
             for (until, epoch) in [(None, &guard.epoch)].into_iter().chain(overlaps) {
                 let Rule { operation, scope, .. } = epoch.rule(Form::Stored);
                 let record_lifetime = guard.record_lifetime.unwrap_or(guard.known_for);
-                all.push(ScopeUse { operation, scope, until, record_lifetime });
+                scopes.push(ScopeUse { operation, scope, until, record_lifetime });
             }
         }
-        all
+        scopes
     }
 
     /// The name and the mark of each secret that its plugins could use.
@@ -142,15 +150,15 @@ impl RuleSet {
         self.routes.len()
     }
 
-    /// All routes, each with its rules if it is guarded. `today` gives the present guard of an operation, which is the
-    /// best guess for what releases up to 0.4.0 do not store.
+    /// All routes, each with its rules if it is guarded. Releases up to 0.4.0 do not store `mode` and `variants`.
+    /// The best guess is then the guard that `current_guard` returns for the same operation.
     pub(crate) fn routes<'a>(
         &self,
-        today: impl Fn(&str) -> Option<&'a Guard>,
+        current_guard: impl Fn(&str) -> Option<&'a Guard>,
     ) -> Vec<(RouteOutline, Option<RouteRules>)> {
         let mode_and_variants =
-            |guard: &StoredGuard| match (guard.is_shadow, today(&guard.operation)) {
-                (None, Some(today)) => (today.mode, today.matches_variants),
+            |guard: &StoredGuard| match (guard.is_shadow, current_guard(&guard.operation)) {
+                (None, Some(current)) => (current.mode, current.matches_variants),
                 (Some(true), _) => (Mode::Shadow, guard.has_variants),
                 (Some(false) | None, _) => (Mode::Enforce, guard.has_variants),
             };
@@ -206,7 +214,8 @@ impl StoredGuard {
         })
     }
 
-    /// Releases up to 0.5.0 store only the latest overlap, without its settings.
+    /// The end, the epoch and the remaining settings of each overlap. Releases up to 0.5.0 store only the latest
+    /// overlap, without those settings.
     fn overlaps(&self) -> impl Iterator<Item = (u64, &Epoch, Option<&RuleText>)> {
         let all = self.overlaps.iter().map(|(until, epoch, text)| (*until, epoch, Some(text)));
         let only = self.overlap.iter().filter(|_| self.overlaps.is_empty());
