@@ -1,9 +1,10 @@
-//! Carries keys over to a new policy: writes the overlaps that [`judge`] finds it to need. This is the work of
-//! `oncegate overlap`, and of `oncegate init --force`.
+//! Edits a new policy so that retries still find the records of the earlier one: writes the overlaps that [`judge`]
+//! finds it to need. This is the work of `oncegate overlap`, and of `oncegate init --force`.
 //!
-//! A table in `overlap` says how its rule differs from the route's present one. So after a further change the old
-//! tables are wrong, and all of them are written anew from what has served. No plugin is compiled, and the value
-//! of no secret is needed.
+//! A *rule* is one set of key settings, and an *overlap* keeps an old rule in use until a given time. A table in a
+//! route's `overlap` says how its rule differs from the route's present one. So after a further change the old
+//! tables are wrong, and all of them are written anew from the policies that have served. No plugin is compiled,
+//! and the value of no secret is needed.
 
 mod components;
 mod files;
@@ -42,7 +43,7 @@ pub struct CarriedRoute {
     pub overlaps: Vec<CarriedRule>,
 }
 
-/// One overlap.
+/// One overlap, as the command reports it to the user.
 #[derive(Debug)]
 pub struct CarriedRule {
     /// How the route differs from this rule.
@@ -53,20 +54,20 @@ pub struct CarriedRule {
     pub may_merge: bool,
     /// Whether it is new, and differs from the route only in its fingerprint.
     pub is_of_fingerprint: bool,
-    /// The fields of its table that 0.6.0 does not know.
+    /// The fields of its table that release 0.6.0 does not know, and so cannot load.
     pub new_fields: Vec<&'static str>,
-    /// What it keeps in force that this change may be meant to end.
+    /// What a new overlap keeps in force, although the change may be meant to end it.
     pub drawback: Option<Drawback>,
 }
 
 /// Why a user may prefer a new policy without its overlap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Drawback {
-    /// All callers have had the same keys, and no longer have.
+    /// All callers shared their keys under the old rule, and no longer do.
     WasShared,
     /// The change removes entries from `tenant`, so that organizations are no longer kept apart.
     DropsTenant,
-    /// Callers whom the new scope tells apart may have had the same one.
+    /// Callers whom the new scope tells apart may have had the same scope under the old rule.
     OtherCaller,
     /// `on_unknown = "retry"` may act as `"hold"`.
     HoldsRetries,
@@ -77,7 +78,7 @@ pub enum Drawback {
 pub struct Carried {
     /// The routes whose `overlap` was edited.
     pub routes: Vec<CarriedRoute>,
-    /// The guarded operations that no route continues.
+    /// The guarded operations whose name and requests no guarded route of the new policy takes over.
     pub removed: Vec<String>,
     /// A warning for each guard that the change removes. No overlap protects those requests.
     pub unguarded: Vec<String>,
@@ -111,9 +112,11 @@ pub fn history_of_files(policy: PolicySet, digests: Digests) -> KeyHistory {
     KeyHistory::of_files(Outline::new(policy, digests).policy())
 }
 
-/// Edits `draft`, whose routes without their overlaps are `policy`. After an error, `draft` must not be saved.
+/// Writes the needed overlaps into `draft`, the editable text of the new policy. After an error, `draft` must not
+/// be saved.
 ///
-/// Of `secrets`, only the names count.
+/// `policy` is the new policy without its overlaps, and `source` has the policies that have served. Of `secrets`,
+/// only the names count.
 pub fn carry_over(
     draft: &mut Draft,
     (policy, digests): (PolicySet, Digests),
@@ -133,6 +136,8 @@ pub fn carry_over(
     let mut edits = BTreeMap::<Arc<Path>, Vec<Edit>>::new();
     let mut routes = Vec::new();
     let mut left_out = Vec::new();
+    // Work out the tables of each route. One with `overlap = "none"` gives up its earlier keys, and is left as it
+    // is.
     for verdict in verdicts.iter().filter(|verdict| verdict.guard.overlap != Overlap::Forget) {
         let operation = verdict.route.operation.to_string();
         let Some(written) = written.get(&operation) else { continue };
@@ -151,6 +156,7 @@ pub fn carry_over(
             routes.push(CarriedRoute { operation, overlaps });
         }
     }
+    // Add the old plugins and authenticators that the tables name, and edit the draft.
     left_out.extend(std::mem::take(&mut redefinitions.warnings));
     let copies = std::mem::take(&mut redefinitions.copies);
     let (definitions, more_digests) = redefinitions.finish();
@@ -158,6 +164,7 @@ pub fn carry_over(
         edits.entry(file).or_default().push(edit);
     }
     edits.iter().try_for_each(|(file, edits)| draft.edit(file, edits))?;
+    // Copy the files that those definitions need, remove unused definitions, and check the result.
     let invalid = |problems| format!("the policy would not be valid with its overlaps: {problems}");
     let copies = copies.make(|| {
         let policy = draft.policy_set().map_err(invalid)?;
@@ -207,12 +214,16 @@ impl CarriedRule {
 }
 
 impl Drawback {
+    /// The first drawback of an overlap with the `old` rule, if it has any.
     fn of(verdict: &Verdict<'_>, old: &Rule) -> Option<Self> {
         let own = &verdict.rules.own;
         let has_other_caller = match (&old.scope.callers, &own.scope.callers) {
-            // A token is never wider than the user whom an authenticator finds in it.
+            // A token in `Authorization` belongs to one user, so the old scope has merged no callers whom an
+            // authenticator tells apart.
             (Callers::Header(name), Callers::Principal(_)) => name != "authorization",
-            (was, is) => was != is && *is != Callers::Shared,
+            (old_callers, new_callers) => {
+                old_callers != new_callers && *new_callers != Callers::Shared
+            }
         };
         let drops_tenant = old.scope.callers == own.scope.callers
             && old.scope.tenant.iter().any(|pointer| !own.scope.tenant.contains(pointer));

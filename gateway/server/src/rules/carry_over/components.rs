@@ -1,4 +1,8 @@
-//! The digests of plugins' components, without compiling them, and the search for an old component.
+//! Computes the SHA-256 of plugins' components (their `.wasm` files) without compiling them, and finds an old
+//! component by its digest.
+//!
+//! `oncegate overlap` needs both. Another digest means that a plugin may make other keys, and the old build must
+//! then stay in the policy so that retries find their records.
 
 use std::collections::HashMap;
 use std::ffi::OsString;
@@ -17,7 +21,7 @@ use sha2::{Digest, Sha256};
 use crate::rules::downloads::Downloads;
 use crate::rules::pin::load_error_text;
 
-/// The folder beside a component in which `oncegate plugin build` keeps its builds.
+/// The directory beside a component in which `oncegate plugin build` keeps its builds.
 pub const BUILDS_FOLDER: &str = ".builds";
 
 /// How many digits of a digest a file name has.
@@ -49,13 +53,13 @@ impl Digests {
     pub async fn with_downloads(loaded: &LoadedConfig) -> Result<Self, Problems> {
         let downloads = Downloads::get(loaded, &Downloads::default()).await;
         let downloads = downloads.map_err(|failure| failure.problems)?;
-        let mut all = Self::of_files(&loaded.policy);
-        for (name, digest) in &mut all.0 {
+        let mut digests = Self::of_files(&loaded.policy);
+        for (name, digest) in &mut digests.0 {
             if let Some((_, bytes)) = downloads.of(name) {
                 *digest = of_bytes(bytes);
             }
         }
-        Ok(all)
+        Ok(digests)
     }
 }
 
@@ -87,7 +91,8 @@ fn digest_suffix(digest: &str) -> String {
     format!("-{}", digest.get(..NAME_DIGITS).unwrap_or(digest))
 }
 
-/// A file whose digest begins with `digits`: one of `places`, or a component beside one of them.
+/// Finds a file whose digest begins with `digits`. It tries the paths in `places`, and then the components in their
+/// directories.
 pub(super) fn find(places: &[PathBuf], digits: &str) -> Option<PathBuf> {
     let beside = places.iter().flat_map(|place| {
         let (named, mut others) = components_in(&place.with_file_name("."), digits);

@@ -1,5 +1,8 @@
-//! Finds the files of old definitions in the new policy's directory, or copies them there. In a pipeline the old
-//! policy is in another checkout, which is not deployed.
+//! Makes sure that the new policy has the files that an old plugin or authenticator needs, such as a `.wasm` file
+//! or a file of keys. `oncegate overlap` defines those again, so that retries still find their records.
+//!
+//! A file is copied beside the new policy unless it is there already. Referring to the old place would not do: in a
+//! deployment pipeline, the old policy is in another checkout, which is not deployed.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -7,12 +10,13 @@ use std::path::{Path, PathBuf};
 
 use super::components::{digest_of_file, name_with_digest};
 
-/// The source of each copy, by its path.
+/// The planned copies: the source of each, by the path of the copy.
 #[derive(Default)]
 pub(super) struct Copies(BTreeMap<PathBuf, PathBuf>);
 
 impl Copies {
-    /// The path by which the policy file `file` names what a policy in `old_directory` has named `written`.
+    /// Returns the path to write into the new policy file `file`, for a path that the old policy in `old_directory`
+    /// has spelled as `written`. Plans a copy unless that spelling leads to the same content from `file`.
     pub(super) fn carry(&mut self, written: &str, old_directory: &Path, file: &Path) -> String {
         let source = old_directory.join(written);
         let in_place = digest_of_file(&file.with_file_name(written));
@@ -20,7 +24,8 @@ impl Copies {
             Some(digest) if in_place.as_ref() != Some(&digest) => {
                 relative_to(&self.add(source, &digest, file), file)
             }
-            // If only the policy file was copied, its paths are still meant for the new one's directory.
+            // The file is in place, or the source cannot be read. The old policy may be a copy of only the policy
+            // file, whose paths are still meant for the new policy's directory.
             Some(_) | None => written.to_owned(),
         }
     }
@@ -51,7 +56,8 @@ impl Copies {
     }
 }
 
-/// A path as the policy file `file` names it. One outside that file's directory becomes absolute.
+/// Spells `path` relative to the directory of the policy file `file`. A path outside that directory becomes
+/// absolute.
 pub(super) fn relative_to(path: &Path, file: &Path) -> String {
     let [path, file] =
         [path, file].map(|given| std::path::absolute(given).unwrap_or(given.to_owned()));

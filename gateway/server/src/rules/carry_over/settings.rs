@@ -1,4 +1,8 @@
-//! Writes the settings of an old rule as the fields of a table in `overlap`.
+//! Writes an old *rule* (a route's earlier key settings) as the fields of a table in the route's `overlap`, for
+//! `oncegate overlap`.
+//!
+//! A field that the table omits has the route's value. "What an old rule keeps" in `docs/reference/overlaps.md`
+//! says which fields are written. The module `table` adds the requests to which the table applies, and its end.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -12,7 +16,9 @@ use serde_json::{Value, json};
 
 use super::redefine::{NAME_THE_FILE, Redefinitions};
 
-/// The settings in which the old rule differs from the route, and those that must not follow a later change of the route.
+/// Returns the settings in which the old rule differs from the route, and those that must not follow a later change
+/// of the route. Old plugins and authenticators that the new policy lacks are added to `redefinitions`, for the
+/// policy file `file`.
 pub(super) fn of(
     verdict: &Verdict<'_>,
     old: &OldRule<'_>,
@@ -43,6 +49,8 @@ pub(super) fn of(
             *auth = redefinitions.auth(auth, &rule.scope, definitions, file)?;
         }
     }
+    // A rule that may merge requests gets its `scope_fallback` even if that is empty, so that it does not take the
+    // route's.
     if let Some(fallback) = rule.fallback.as_ref().filter(|_| own.may_be_merged_by(rule))
         && (rule.scope.callers != Callers::Shared || !fallback.is_empty())
     {
@@ -52,14 +60,16 @@ pub(super) fn of(
         table["fingerprint"] = value_of(&toml.fingerprint).ok_or_else(unknown)?;
     }
 
+    // The remaining fields are written only if they matter for the old rule's plugins, or for its own records.
     let properties: Vec<_> = plugins.iter().map(|name| redefinitions.properties(name)).collect();
     let has_own_records = own.gives_second_record(rule);
-    if rule.only_forms.is_some_and(|was| has_own_records || was != guard.only_forms)
+    if rule.only_forms.is_some_and(|old_value| has_own_records || old_value != guard.only_forms)
         && properties.iter().any(|plugin| !plugin.reads_headers_alone)
     {
         table["only_forms"] = json!(rule.only_forms);
     }
-    // Otherwise a retry by the old plugins would count as a deliberate repeat, and run again.
+    // The old rule must not take `only_consecutive` from the route. A retry with a key from the old plugins would
+    // count as a deliberate repeat, and run again.
     if guard.only_consecutive
         && rule.only_consecutive != Some(true)
         && differs(Part::Key)
@@ -67,37 +77,39 @@ pub(super) fn of(
     {
         table["only_consecutive"] = false.into();
     }
-    if let Some(was) = rule.requests.path.as_ref().filter(|was| **was != verdict.route.matcher.path)
+    if let Some(old_path) =
+        rule.requests.path.as_ref().filter(|path| **path != verdict.route.matcher.path)
         && properties.iter().any(|plugin| plugin.may_read_path_parameters)
     {
-        table["path"] = was.as_str().into();
+        table["path"] = old_path.as_str().into();
     }
-    if let Some(was) = rule.retention.filter(|_| has_own_records) {
+    if let Some(old_times) = rule.retention.filter(|_| has_own_records) {
         let may_request = properties.iter().any(|plugin| plugin.may_request_retention);
-        set_times(&mut table, was, guard, own.keeps_short_retention_of(rule), may_request);
+        set_times(&mut table, old_times, guard, own.keeps_short_retention_of(rule), may_request);
     }
     Ok(table)
 }
 
-/// Writes each time of the old rule that is longer than the route's. If the rule `keeps_shorter` times, it writes those
-/// too. `may_request` says whether its plugins request a retention.
+/// Writes each duration of the old rule that is longer than the route's. With `keeps_shorter`, it also writes the
+/// shorter ones. `may_request` says whether the rule's plugins may request a retention, without which
+/// `retention_max` is left out.
 fn set_times(
     table: &mut Value,
-    was: Retention,
+    old: Retention,
     route: &Guard,
     keeps_shorter: bool,
     may_request: bool,
 ) {
-    let is_written = |was, inherited| was > inherited || (keeps_shorter && was < inherited);
+    let is_written = |time, inherited| time > inherited || (keeps_shorter && time < inherited);
     let times = [
-        // Even an equal retention is written, because the route's may be raised later.
-        ("retention", was.usual, keeps_shorter || is_written(was.usual, route.retention)),
+        // With `keeps_shorter`, even an equal retention is written, because the route's may be raised later.
+        ("retention", old.usual, keeps_shorter || is_written(old.usual, route.retention)),
         (
             "retention_max",
-            was.max,
-            may_request && is_written(was.max, route.retention_max.max(was.usual)),
+            old.max,
+            may_request && is_written(old.max, route.retention_max.max(old.usual)),
         ),
-        ("refuse_for", was.refuse_for, is_written(was.refuse_for, route.refuse_for)),
+        ("refuse_for", old.refuse_for, is_written(old.refuse_for, route.refuse_for)),
     ];
     for (field, time, _) in times.into_iter().filter(|(.., is_written)| *is_written) {
         table[field] = format_duration(time).into();

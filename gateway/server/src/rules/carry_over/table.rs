@@ -1,5 +1,8 @@
-//! Writes the tables of a route's `overlap`. Each has the settings of an old rule, says which of the route's requests
-//! the rule had, and has an end.
+//! Builds the tables of a route's `overlap`, for `oncegate overlap`.
+//!
+//! Each table keeps an old *rule* (earlier key settings) in use, so that retries still find their records. It has
+//! the settings of the rule, says which of the route's requests the rule had, and has an end (`until`). The judge's
+//! `Verdict` lists the old rules that the route needs.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -16,16 +19,19 @@ use super::redefine::Redefinitions;
 use super::{settings, spellings};
 use crate::base::clock::format_time;
 
-/// The fields that 0.6.0 does not know.
+/// The fields that release 0.6.0 does not know. The command warns if it writes one of them.
 const NEW_FIELDS: [&str; 4] = ["match", "except", "retention_max", "refuse_for"];
 
+/// One table of `overlap`, while it is being built.
 #[derive(Clone)]
 pub(super) struct OverlapTable<'a> {
+    /// The fields to write into the policy.
     pub(super) fields: Value,
     /// The old rules that have these settings. Never empty.
     old_rules: Vec<&'a OldRule<'a>>,
     pub(super) ends: Ends,
     needed_until: NeededUntil,
+    /// The requests to which it must apply, as positions in the verdict's `samples`.
     requests: BTreeSet<usize>,
 }
 
@@ -39,19 +45,23 @@ impl OverlapTable<'_> {
         NEW_FIELDS.into_iter().filter(|name| self.fields.get(name).is_some()).collect()
     }
 
-    /// Each of these needs its own table in the file.
+    /// Describes its requests by `path`, `match` and `except`. Usually one filter is enough. Each filter needs its
+    /// own table in the file.
     fn filters(&self, verdict: &Verdict<'_>) -> Vec<RequestFilter> {
         let path = self.old().rule.requests.path.as_ref();
         let needs_path = self.fields.get("path").is_some();
         let foreign = spellings::of_other_routes(verdict, &self.old_rules);
         let mut filters = verdict.samples.describe(&self.requests, &foreign, path, needs_path);
-        // Otherwise the old rule would make records for the requests that the route gets later.
+        // A rule with records of its own always gets a `match`. Otherwise it would also make records for the
+        // requests that the route gets in a later change.
         if verdict.rules.own.gives_second_record(&self.old().rule) {
             for filter in filters.iter_mut().filter(|filter| filter.matching.is_none()) {
                 let mut matching = verdict.pattern();
-                let own_path =
+                // If no other spelling of the path counts, put the path into `match`. The field `path` then stays
+                // only if plugins need it for their parameters.
+                let old_path =
                     filter.path.as_ref().filter(|_| spellings::is_exact(verdict, &self.old_rules));
-                if let Some(path) = own_path.and_then(|own| matching.matcher.path.intersection(own))
+                if let Some(path) = old_path.and_then(|old| matching.matcher.path.intersection(old))
                 {
                     matching.matcher.path = path;
                     filter.path.take_if(|_| !needs_path);
@@ -63,7 +73,8 @@ impl OverlapTable<'_> {
     }
 }
 
-/// The tables that the route needs, the oldest first.
+/// The tables that the route needs, the oldest first. `written` is the route as the file has it now. Fails if they
+/// are more than a route can have.
 pub(super) fn all<'a>(
     verdict: &'a Verdict<'a>,
     written: &DraftRoute,
@@ -97,12 +108,15 @@ pub(super) fn all<'a>(
     Ok(tables)
 }
 
-/// Names the time from which the remaining rules fit into one route, if waiting helps at all.
+/// The advice for a route that would need too many overlaps. If waiting helps, it names the time from which the
+/// remaining rules fit into one route.
 fn advice_for_too_many(
     verdict: &Verdict<'_>,
     policy: &PolicySet,
     mut rules: Vec<OverlapTable<'_>>,
 ) -> String {
+    // Sort the tables by how long they are needed, the longest first. The first one beyond the limit must end
+    // before the others fit.
     rules.sort_by_key(|rule| Reverse(rule.needed_until));
     let mut tables =
         rules.iter().flat_map(|rule| vec![rule.needed_until; rule.filters(verdict).len()]);
@@ -122,8 +136,9 @@ fn advice_for_too_many(
     )
 }
 
-/// For a route whose requests no known policy has guarded: those of its tables about which the history says nothing,
-/// unless they have ended. A table with a fingerprint can be in use after its end.
+/// The written tables to keep in a route whose requests no known policy has guarded. A table stays if the history
+/// does not know its operation, and so cannot show that it is not needed, unless it has ended. A table with a
+/// `fingerprint` stays in use after its end, for as long as a record can live.
 pub(super) fn of_unknown_rules(
     written: &DraftRoute,
     guard: &Guard,
@@ -139,7 +154,8 @@ pub(super) fn of_unknown_rules(
     written.overlaps.iter().filter(is_kept).cloned().collect()
 }
 
-/// Adds `new` to an equal table, unless that would change the order of the rules for some request.
+/// Appends `new` to `tables`, or merges it into a table with the same fields. They are not merged if that would
+/// change the order in which some request is looked up by its rules.
 fn join<'a>(tables: &mut Vec<OverlapTable<'a>>, mut new: OverlapTable<'a>) {
     let equal = tables.iter().enumerate().filter(|(_, table)| table.fields == new.fields);
     let Some((at, equal)) = equal.max_by_key(|(_, table)| new.requests.is_subset(&table.requests))
@@ -148,6 +164,8 @@ fn join<'a>(tables: &mut Vec<OverlapTable<'a>>, mut new: OverlapTable<'a>) {
     };
     let has_later_rule =
         |request| tables[at + 1..].iter().any(|later| later.requests.contains(request));
+    // The merged table stays in its place if no later table has a request that it gains. Or it moves to the end, if
+    // no later table has a request that it had before.
     let position = if !new.requests.difference(&equal.requests).any(has_later_rule) {
         at
     } else if !equal.requests.iter().any(has_later_rule) {
@@ -164,6 +182,7 @@ fn join<'a>(tables: &mut Vec<OverlapTable<'a>>, mut new: OverlapTable<'a>) {
     tables.insert(position, table);
 }
 
+/// Writes `filter` as the fields `path`, `match` and `except`.
 fn set_requests(table: &mut Value, filter: &RequestFilter) {
     let fields_of = |RequestPattern { matcher, has_variants }: &RequestPattern| {
         let fields = [
@@ -187,9 +206,11 @@ fn set_requests(table: &mut Value, filter: &RequestFilter) {
     }
 }
 
-/// The end of an equal table in the file stays, if it is late enough. So a second run changes nothing.
+/// Writes `until`. If the file has an equal table whose end is late enough, that end stays. So a second run of the
+/// command changes nothing.
 fn set_end(table: &mut OverlapTable<'_>, written: &DraftRoute, now: SystemTime) {
     let ends = written.overlaps.iter().filter_map(|written| {
+        // Copy the written end first, so that the comparison ignores it.
         table.fields["until"] = written["until"].clone();
         end_of(written).filter(|_| *written == table.fields)
     });

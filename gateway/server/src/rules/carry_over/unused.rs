@@ -1,4 +1,6 @@
-//! Removes the definitions that only overlaps have used, once none of them does.
+//! Cleans up after `oncegate overlap`. An *overlap* keeps a route's old key settings for a while, and with them the
+//! old plugins and authenticators that they name. Once the overlap is gone, this file removes those definitions
+//! from the policy, unless something else uses them.
 
 use std::collections::BTreeSet;
 
@@ -7,12 +9,14 @@ use oncegate_policy::routes::{Guard, PolicySet, Section};
 use oncegate_rules::stored::definitions::{key_plugins, upstream_of};
 use serde_json::Value;
 
-/// `policy` is that of `draft`. `tables` are the overlaps that it had before it was edited.
+/// Removes the unused definitions from `draft`. `policy` is the edited draft, parsed. `tables` are the overlaps
+/// that the draft had before it was edited.
 pub(super) fn remove<'a>(
     draft: &mut Draft,
     policy: &PolicySet,
     tables: impl Iterator<Item = &'a Value>,
 ) -> Result<(), String> {
+    // Begin with all that the earlier overlaps named, and take out what the policy still uses.
     let mut unused = BTreeSet::new();
     for table in tables {
         let plugins = table["key"].as_array().into_iter().flatten().filter_map(Value::as_str);
@@ -25,6 +29,7 @@ pub(super) fn remove<'a>(
             unused.remove(&used);
         }
     }
+    // The upstream of a removed authenticator goes too, unless a route or another authenticator uses it.
     let upstream = |auth: &str| upstream_of(&policy.written.get(Section::Auth, auth)?.fields);
     let (removed, kept): (Vec<&String>, Vec<&String>) =
         policy.auths.keys().partition(|name| unused.contains(&(Section::Auth, name.as_str())));
@@ -43,6 +48,7 @@ pub(super) fn remove<'a>(
     Ok(())
 }
 
+/// Every plugin that a guard uses: for keys, for `settle` and for its probe.
 fn plugins_of(guard: &Guard) -> impl Iterator<Item = &str> {
     let by_probe = guard.probe.as_ref().and_then(|probe| probe.asking.plugin());
     key_plugins(guard).map(String::as_str).chain(guard.settle.plugin.as_deref()).chain(by_probe)
