@@ -1,7 +1,13 @@
-//! Decides whether a request is guarded, and makes its key and fingerprint.
+//! Decides whether a JSON-RPC or MCP request is guarded, and makes its key and fingerprint.
 //!
-//! A call has the same key and fingerprint alone and at any place in a batch. So no rearrangement of
-//! a batch runs it twice.
+//! A call is *guarded* if the plugin's configuration says where its key comes from. The only guarded call of a
+//! batch has the same key as when it is sent alone, whatever its position. So it does not run again if the
+//! client batches the retry differently. There are two limits:
+//!
+//! - With `batches = "whole"`, several guarded calls are one operation with one key. If that key is derived, a
+//!   call runs again when it is retried alone, or together with different guarded calls.
+//! - The fingerprint also says whether any call of the request has an id. So the retry of a guarded
+//!   notification (a call without an id) is refused if only one of the two requests expects a response.
 
 use oncegate_plugin_sdk::body::{self, BodyError};
 use oncegate_plugin_sdk::{
@@ -13,20 +19,22 @@ use crate::message::{comparable, request_body};
 use crate::request::{AMBIGUOUS, Call, Request};
 use crate::settings::{Dialect, Settings};
 
-/// The most that the gateway hands to a plugin at once.
+/// The largest JSON value that `body::json` returns to a plugin.
 const VALUE_BYTES_MAX: usize = 64 * 1024;
 
 /// One guarded call.
 struct Operation {
-    /// `None` if it is derived.
+    /// The key that the client sent. `None` if the key is derived from `content`.
     key: Option<String>,
-    /// Name and arguments.
+    /// Two parts: one for the name of the method or tool, and one for the arguments.
     content: Vec<Part>,
     is_notification: bool,
 }
 
+/// The plugin's `derive`: the key and fingerprint of the current request, or why it has none.
 pub(crate) fn decide(settings: &Settings) -> Result<Decision, String> {
     let body = request_body()?;
+    // For example the DELETE with which an MCP client ends its session.
     if body.is_empty() && request::method() != "POST" {
         return Ok(Decision::Bypass("no JSON-RPC message".into()));
     }
@@ -46,14 +54,18 @@ pub(crate) fn decide(settings: &Settings) -> Result<Decision, String> {
             Err(other) => *other,
         },
     };
-    // A repeated member has another code than one in another letter case.
+    // The reference documents two error codes: `malformed-json` for a repeated field, and `malformed-call` for
+    // a field in another letter case, such as `Method`. This plugin's JSON reader reports both as `AMBIGUOUS`.
+    // So ask the gateway's strict parser whether the body repeats a field.
     let is_repeated = decision == bad_request("malformed-call", AMBIGUOUS)
         && body::json_sha256() == Err(BodyError::DuplicateName);
     Ok(if is_repeated { bad_request("malformed-json", AMBIGUOUS) } else { decision })
 }
 
-/// Refuses what a server might decode otherwise than the gateway: it could hide a guarded call.
+/// Refuses a body that the server might decode differently from the gateway, because it could hide a guarded
+/// call. The error is the message for the client.
 fn check_json(text: &[u8]) -> Result<(), &'static str> {
+    // Every occurrence of `charset` in the header is checked, because the server might read any of them.
     let is_other_charset = |line: &Vec<u8>| {
         let line = String::from_utf8_lossy(line).to_ascii_lowercase();
         line.split("charset").skip(1).any(|rest| {
@@ -64,7 +76,8 @@ fn check_json(text: &[u8]) -> Result<(), &'static str> {
     if request::header_values("content-type").iter().any(is_other_charset) {
         return Err("The charset of the body must be UTF-8.");
     }
-    // The gateway checks the grammar. A repeated member matters only if it is one that is read here.
+    // The empty pointer makes the gateway parse the whole body. `TooLarge` and `DuplicateName` do not mean that
+    // its grammar is wrong. A repeated field matters only if this plugin reads it, which is checked later.
     let is_json =
         matches!(body::json(""), Ok(_) | Err(BodyError::DuplicateName | BodyError::TooLarge));
     match is_json && !text.starts_with("\u{feff}".as_bytes()) {
@@ -73,17 +86,23 @@ fn check_json(text: &[u8]) -> Result<(), &'static str> {
     }
 }
 
-/// The error is the decision for a request that gets no record.
+/// The key and fingerprint of a request that has a guarded call. If the request gets no record, the error is
+/// the decision to return instead: a refusal, or `Pass`.
 fn track(request: &Request<'_>, settings: &Settings) -> Result<Tracking, Box<Decision>> {
     request.check_size().map_err(|rule| bad_request("malformed-call", rule))?;
     let targets = request.targets();
+    // Each guarded call is in one of three states:
+    // - The client sent a key: its entry is `Some(key)`.
+    // - It sent none, and the configuration has `derive = true`: its entry is `None`.
+    // - It has no key at all: it gets no entry, so `keys` ends up shorter than `targets`.
     let mut keys = Vec::new();
     for (_, call) in &targets {
         let key = key::sent(call)?;
-        let derives = call.sources.is_some_and(|sources| sources.derive);
-        keys.extend((key.is_some() || derives).then_some(key));
+        let may_derive = call.sources.is_some_and(|sources| sources.derive);
+        keys.extend((key.is_some() || may_derive).then_some(key));
     }
-    // Only a request without any key is left to the route, which may forward it.
+    // `Pass` leaves the request to the route, which may forward it unprotected. That is allowed only if none of
+    // its guarded calls has a key.
     if keys.is_empty() && !settings.required {
         return Err(Decision::Pass.into());
     }
@@ -91,6 +110,7 @@ fn track(request: &Request<'_>, settings: &Settings) -> Result<Tracking, Box<Dec
         let rule = "A batch may have only one call with effects. Send each of them on its own.";
         return Err(bad_request("batch-refused", rule).into());
     }
+    // Some guarded call has no key. After this check, `keys` has exactly one entry for each target.
     if keys.len() < targets.len() {
         let advice = key::advice(request, settings.dialect).unwrap_or_default();
         return Err(bad_request("key-missing", advice).into());
@@ -108,21 +128,25 @@ fn track(request: &Request<'_>, settings: &Settings) -> Result<Tracking, Box<Dec
         [operation] => operation.key_and_fingerprint(),
         several => of_whole_batch(several),
     };
-    // The answer to notifications has no body, so it cannot be replayed to a request with an id.
+    // The response to a request that has only notifications has no body, so it cannot be replayed to a request
+    // with an id. This flag gives the two requests different fingerprints.
     let expects_answer = request.calls.iter().any(|call| call.id.is_some());
     fingerprint.extend([Part::Bytes(vec![expects_answer.into()]), Part::Path, Part::Query]);
     Ok(Tracking { fingerprint, ..tracking(key) })
 }
 
-/// Whether each response will say which call it answers.
+/// Whether the ids all differ and none is `null`, so that each response can be matched to its call.
 fn has_distinct_ids(request: &Request<'_>) -> bool {
     let ids: Vec<_> = request.calls.iter().filter_map(|call| call.id).map(comparable).collect();
-    ids.iter().enumerate().all(|(at, id)| **id != *b"null" && !ids[..at].contains(id))
+    ids.iter().enumerate().all(|(index, id)| **id != *b"null" && !ids[..index].contains(id))
 }
 
-/// The name and the canonical arguments. The gateway's digest of a part includes its JSON pointer,
-/// which depends on the place in a batch. So the arguments are hashed here, unless they are too
-/// large to be handed to a plugin. Arguments without a canonical form count as they are written.
+/// The two parts that identify a call: its name and its arguments. `index` is the call's position in a batch,
+/// or `None` for a call that was sent alone.
+///
+/// The arguments could be returned as a `Part::JsonPointer`, for the gateway to hash. But that digest includes
+/// the pointer, which depends on the position in a batch. So the arguments are hashed here, unless they are too
+/// large to be handed to a plugin.
 fn content(
     call: &Call<'_>,
     index: Option<usize>,
@@ -132,18 +156,26 @@ fn content(
         Dialect::JsonRpc => (&call.method, "/params"),
         Dialect::Mcp => (&call.tool, "/params/arguments"),
     };
-    let place = index.map(|index| format!("/{index}")).unwrap_or_default();
-    let written = call.arguments.map(|arguments| arguments.text).unwrap_or_default();
-    let may_be_written = index.is_none() || written.len() <= VALUE_BYTES_MAX;
-    let arguments = match body::json(&format!("{place}{pointer}")) {
+    let batch_prefix = index.map(|index| format!("/{index}")).unwrap_or_default();
+    let raw_text = call.arguments.map(|arguments| arguments.text).unwrap_or_default();
+    // In a batch, the size limit also applies to arguments that are hashed as they were sent.
+    let may_hash_raw_text = index.is_none() || raw_text.len() <= VALUE_BYTES_MAX;
+    let arguments = match body::json(&format!("{batch_prefix}{pointer}")) {
+        // The usual case: `text` is the canonical JSON of the arguments. Absent arguments, `null`, `[]` and
+        // `{}` all mean "no arguments", so they get one digest, whichever of them a retry uses.
         Ok(text) => {
             let text = text.as_deref().filter(|text| !["null", "[]"].contains(text));
             Part::Bytes(tools::sha256(text.unwrap_or("{}").as_bytes()))
         }
-        Err(_) if may_be_written && body::json_sha256().is_err() => {
-            Part::Bytes(tools::sha256(written))
+        // The body has no canonical form, for example because the arguments repeat a field (`DuplicateName`) or
+        // have half a surrogate pair (reported as `TooLarge`). So hash the arguments byte for byte.
+        Err(_) if may_hash_raw_text && body::json_sha256().is_err() => {
+            Part::Bytes(tools::sha256(raw_text))
         }
+        // The body has a canonical form, so the error is a real `TooLarge`. Outside a batch the pointer is
+        // always the same, so the gateway can hash the arguments.
         Err(_) if index.is_none() => Part::JsonPointer(pointer.into()),
+        // The arguments are too large, and the call is in a batch, where its pointer depends on its position.
         Err(_) => {
             let rule = "Send a call with more than 64 KiB of arguments on its own.";
             return Err(bad_request("batch-refused", rule).into());
@@ -153,16 +185,19 @@ fn content(
 }
 
 impl Operation {
+    /// For a request with one guarded call. The fingerprint is the name, the arguments, and whether the call is
+    /// a notification.
     fn key_and_fingerprint(&self) -> (KeySource, Vec<Part>) {
         let key = match &self.key {
             Some(key) => KeySource::Client(key.clone()),
             None => KeySource::Derived([&[Part::Path], &self.content[..]].concat()),
         };
-        let kind = Part::Bytes(vec![self.is_notification.into()]);
-        (key, [&self.content[..], &[kind]].concat())
+        let notification_flag = Part::Bytes(vec![self.is_notification.into()]);
+        (key, [&self.content[..], &[notification_flag]].concat())
     }
 
-    /// The digests of name and arguments, which a member of a batch always has.
+    /// The digests of name and arguments, concatenated. Only for a call in a batch: `content` never returns a
+    /// `Part::JsonPointer` for such a call, so both parts are bytes.
     fn digests(&self) -> Vec<u8> {
         let bytes =
             |part: &Part| if let Part::Bytes(bytes) = part { bytes.clone() } else { vec![] };
@@ -170,20 +205,32 @@ impl Operation {
     }
 }
 
-/// One key and fingerprint for several calls, in any order. A key that all of them share, as from a
-/// header, is the key of the batch.
+/// One key and fingerprint for several guarded calls (`batches = "whole"`), whatever their order.
+///
+/// - If the client sent the same key with all calls, as in a header, that is the key of the batch. Otherwise
+///   the key is derived from the path and from the keys of the calls.
+/// - The fingerprint covers the name, the arguments, the notification flag and the key of each call.
 fn of_whole_batch(operations: &[Operation]) -> (KeySource, Vec<Part>) {
-    let of_set = |each: &dyn Fn(&Operation) -> Vec<u8>| {
-        let mut digests: Vec<_> = operations.iter().map(|one| tools::sha256(&each(one))).collect();
+    // Hashes `bytes_of` each call, and then all these digests. They are sorted, so the order does not matter.
+    let unordered_digest = |bytes_of: &dyn Fn(&Operation) -> Vec<u8>| {
+        let mut digests: Vec<_> =
+            operations.iter().map(|operation| tools::sha256(&bytes_of(operation))).collect();
         digests.sort_unstable();
         Part::Bytes(tools::sha256(&digests.concat()))
     };
-    let key_of = |one: &Operation| one.key.clone().map_or_else(|| one.digests(), Into::into);
-    let first = operations.first().and_then(|first| first.key.as_ref());
-    let key = match first.filter(|_| operations.iter().all(|one| one.key.as_ref() == first)) {
-        Some(shared) => KeySource::Client(shared.clone()),
-        None => KeySource::Derived(vec![Part::Path, of_set(&key_of)]),
+    // The key that the client sent with a call, or else the digests of the call's name and arguments.
+    let key_bytes = |operation: &Operation| {
+        operation.key.clone().map_or_else(|| operation.digests(), Into::into)
     };
-    let all_of = |one: &Operation| [one.digests(), vec![one.is_notification.into()], key_of(one)];
-    (key, vec![of_set(&|one| all_of(one).concat())])
+    let first_key = operations.first().and_then(|first| first.key.as_ref());
+    let key = match first_key
+        .filter(|_| operations.iter().all(|operation| operation.key.as_ref() == first_key))
+    {
+        Some(shared) => KeySource::Client(shared.clone()),
+        None => KeySource::Derived(vec![Part::Path, unordered_digest(&key_bytes)]),
+    };
+    let fingerprint_fields = |operation: &Operation| {
+        [operation.digests(), vec![operation.is_notification.into()], key_bytes(operation)]
+    };
+    (key, vec![unordered_digest(&|operation| fingerprint_fields(operation).concat())])
 }

@@ -1,8 +1,8 @@
 //! Finds values in JSON text without copying them.
 //!
-//! A parser that builds a tree does not fit here. Ids must stay byte for byte, a replay needs their
-//! offsets, and a body of a megabyte must be read within a plugin's time limit. This reader checks
-//! only the arrays and objects that it is asked to open. The gateway validates a request in full.
+//! A parser that builds a tree is not suitable here. JSON-RPC ids must be kept byte for byte, a replay needs
+//! their offsets to replace them, and a body of a megabyte must be read within a plugin's time limit. This
+//! reader checks only the arrays and objects that it is asked to open. The gateway validates a request in full.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -20,6 +20,7 @@ pub(crate) struct Json<'a> {
 
 /// The members of an object that were asked for.
 pub(crate) struct Members<'a, const N: usize> {
+    /// One entry for each name, in the order of the names. `None` if the object lacks that field.
     pub(crate) values: [Option<Json<'a>>; N],
     /// One of the names is repeated, or occurs in another letter case. Parsers disagree on such
     /// members: Go's ignores the case.
@@ -59,7 +60,7 @@ impl<'a> Json<'a> {
         self.text.starts_with(b"\"")
     }
 
-    /// The content of a string.
+    /// The content of a string, with its escapes decoded. `None` for any other value.
     pub(crate) fn string(self) -> Option<Cow<'a, str>> {
         let text = str::from_utf8(self.text).ok()?;
         let content = text.strip_prefix('"')?.strip_suffix('"')?;
@@ -76,7 +77,7 @@ impl<'a> Json<'a> {
         str::from_utf8(self.text).ok()?.parse().ok()
     }
 
-    /// These members of an object; `None` for any other value.
+    /// Looks up the fields with these names. `None` if this value is not a well-formed object.
     pub(crate) fn members<const N: usize>(self, names: [&str; N]) -> Option<Members<'a, N>> {
         let mut values = [None; N];
         let is_ambiguous = self.find_members(&names, &mut values)?;
@@ -94,7 +95,7 @@ impl<'a> Json<'a> {
         Some(elements)
     }
 
-    /// The value at the end of a path of member names and array indices.
+    /// The value at the end of a path of field names and array indices. `Ok(None)` if there is no such value.
     pub(crate) fn at(self, path: &[impl AsRef<str>]) -> Result<Option<Self>, Ambiguous> {
         let mut value = self;
         for step in path.iter().map(AsRef::as_ref) {
@@ -113,13 +114,15 @@ impl<'a> Json<'a> {
         Ok(Some(value))
     }
 
-    /// Returns whether a member is ambiguous.
+    /// Puts the value of each of `names` at the same index of `values`, and returns whether one of the names is
+    /// ambiguous. `None` if this value is not a well-formed object.
     fn find_members(self, names: &[&str], values: &mut [Option<Self>]) -> Option<bool> {
         let mut is_ambiguous = false;
         self.visit(b'{', &mut |name, value| {
             let Some(name) = name.and_then(Self::string) else { return };
             for (wanted, found) in names.iter().zip(values.iter_mut()) {
                 if name == *wanted {
+                    // If a value was found before, the name is repeated.
                     is_ambiguous |= found.replace(value).is_some();
                 } else {
                     is_ambiguous |= name.chars().map(fold).eq(wanted.chars().map(fold));
@@ -129,13 +132,14 @@ impl<'a> Json<'a> {
         Some(is_ambiguous)
     }
 
-    /// Calls `each` with the children of an array, or the names and children of an object. `None`
-    /// if the value is of another kind, or malformed.
+    /// Calls `each` with the name and the value of each child; the elements of an array have no name. `opener`
+    /// is `[` or `{`. Returns `None` if the value does not begin with it, or is malformed.
     fn visit(self, opener: u8, each: &mut dyn FnMut(Option<Self>, Self)) -> Option<()> {
         (self.text.first() == Some(&opener)).then_some(())?;
         let child = |span: Span| Self { start: self.start + span.start, text: &self.text[span] };
         let mut scanner = Scanner::new(self.text);
         scanner.children(&mut |name, value| each(name.map(child), child(value)))?;
+        // Nothing may follow the closing bracket.
         scanner.peek().is_none().then_some(())
     }
 }
@@ -145,7 +149,8 @@ pub(crate) fn write_string(text: &str, out: &mut Vec<u8>) {
     out.extend(serde_json::Value::from(text).to_string().into_bytes());
 }
 
-/// Unicode's simple case folding, for the characters that it maps to ASCII.
+/// Unicode's simple case folding, for the characters that it maps to ASCII. Besides `A` to `Z`, these are the
+/// long s (U+017F) and the Kelvin sign (U+212A).
 fn fold(character: char) -> char {
     match character {
         '\u{17f}' => 's',

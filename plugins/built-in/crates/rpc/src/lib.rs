@@ -1,8 +1,17 @@
-//! JSON-RPC 2.0 and the Model Context Protocol (MCP), for `builtin:json-rpc` and `builtin:mcp`.
+//! The code of the plugins `builtin:json-rpc` and `builtin:mcp`, for JSON-RPC 2.0 and the Model Context
+//! Protocol (MCP).
 //!
-//! The two differ in what names an operation (the method, or the tool of a `tools/call`), and in
-//! which errors prove that nothing ran. Only the body decides what a request is: the headers
-//! `Mcp-Method` and `Mcp-Name` may be absent or disagree with it.
+//! The two differ in what names an operation (the method, or the tool of a `tools/call`), and in which errors
+//! prove that nothing ran. Only the body decides what a request is: the headers `Mcp-Method` and `Mcp-Name` may
+//! be absent or disagree with it.
+//!
+//! The gateway calls five functions of the plugin, which `plugins/wit/plugin.wit` specifies:
+//!
+//! - `derive` finds the key and the fingerprint of a request.
+//! - `interpret` says whether the server's response is stored, frees the key, or leaves the outcome unknown.
+//! - `refuse` writes a refusal of the gateway as a JSON-RPC error.
+//! - `remember` saves the ids of the first request, and `adapt` replaces them in a replay by those of the
+//!   retry.
 
 mod adapt;
 mod derive;

@@ -1,4 +1,4 @@
-//! Reads bodies from the gateway, and the JSON-RPC messages in an answer.
+//! Fetches the bodies of request and response from the gateway, and parses the JSON-RPC messages of a response.
 
 use std::borrow::Cow;
 
@@ -7,7 +7,7 @@ use oncegate_plugin_sdk::{answer, body, tools};
 
 use crate::json::Json;
 
-/// The most members of a batch that are read.
+/// The largest number of messages that are read from one batch.
 pub(crate) const BATCH_MAX: usize = 10_000;
 
 /// One message of the server.
@@ -17,6 +17,7 @@ pub(crate) struct Message<'a> {
     pub(crate) kind: Kind<'a>,
 }
 
+/// What a message is: a call to the client, or a response with its `result` or `error` value.
 pub(crate) enum Kind<'a> {
     /// A request or notification from the server to the client.
     Call {
@@ -34,9 +35,11 @@ impl<'a> Message<'a> {
         members.into_iter().map(Self::read).collect()
     }
 
+    /// `None` if `json` is not a JSON-RPC message, or if one of its fields is ambiguous.
     fn read(json: Json<'a>) -> Option<Self> {
         let members = json.members(["id", "method", "params", "result", "error"]);
-        let [id, method, params, result, error] = members.filter(|m| !m.is_ambiguous)?.values;
+        let [id, method, params, result, error] =
+            members.filter(|members| !members.is_ambiguous)?.values;
         // JSON-RPC 1.0 sends both `result` and `error`, one of them as null.
         let kind = match (method, result, error.filter(|error| !error.is_null())) {
             (_, Some(result), None) => Kind::Result(result),
@@ -51,36 +54,39 @@ impl<'a> Message<'a> {
         !matches!(self.kind, Kind::Call { .. })
     }
 
-    /// An error that names no call, because the server could not read the request.
+    /// Whether this is an error without an id, which a server sends when it could not read the request.
     pub(crate) fn is_general_error(&self) -> bool {
         matches!(self.kind, Kind::Error(_)) && self.id.is_none_or(Json::is_null)
     }
 }
 
-/// An id or progress token in the form in which it is compared. A server may write it anew:
-/// `"\u00e9"` as `"é"`, or `1.0` as `1`.
+/// The canonical form of an id or progress token, for comparisons. A server may serialise the value differently
+/// from the client: `"\u00e9"` as `"é"`, or `1.0` as `1`.
 pub(crate) fn comparable(id: Json<'_>) -> Cow<'_, [u8]> {
-    let is_plain = match id.is_string() {
+    // Most ids are canonical already, and need no call to the gateway.
+    let is_canonical = match id.is_string() {
         true => !id.text.contains(&b'\\'),
         // The canonical form of a longer integer can have an exponent.
         false => id.text.len() <= 15 && id.text.iter().all(u8::is_ascii_digit),
     };
     let canonical = || tools::canonical_json(str::from_utf8(id.text).ok()?).ok();
-    let canonical = if is_plain { None } else { canonical() };
+    let canonical = if is_canonical { None } else { canonical() };
+    // An id that has no canonical form is compared as it is written.
     canonical.map_or(id.text.into(), |text| text.into_bytes().into())
 }
 
-/// The body of the present request.
+/// The body of the current request.
 pub(crate) fn request_body() -> Result<Vec<u8>, String> {
     read_all(body::size, body::read).map_err(|_| "the request body is not available".into())
 }
 
-/// The present message of the upstream; `None` if it is too large to be shown.
+/// The upstream's current message: the body of an ordinary response, or one event or line of a stream. `None`
+/// if it is larger than the gateway keeps.
 pub(crate) fn answer_body() -> Option<Vec<u8>> {
     read_all(answer::size, answer::read).ok()
 }
 
-/// Whether the answer consists of several messages.
+/// Whether the response is a stream of messages (server-sent events or JSON lines), judged by its media type.
 pub(crate) fn is_stream() -> bool {
     let content_type = answer::header("content-type").unwrap_or_default().to_ascii_lowercase();
     let essence = content_type.split(';').next().unwrap_or_default();
@@ -88,6 +94,7 @@ pub(crate) fn is_stream() -> bool {
     kinds.iter().any(|kind| essence.contains(kind))
 }
 
+/// Reads a whole body. `read` returns at most 64 KiB at a time, whatever length is asked for.
 fn read_all(
     size: fn() -> Result<u64, BodyError>,
     read: fn(u64, u32) -> Result<Vec<u8>, BodyError>,

@@ -1,4 +1,5 @@
-//! The configuration: which calls are guarded, where their keys are, and what errors mean.
+//! The configuration of `builtin:json-rpc` and `builtin:mcp`: which calls are guarded, where their keys are,
+//! and what errors mean.
 
 use oncegate_client_key::{ClientKey, Syntax};
 use oncegate_plugin_sdk::words::{NOT_A_POINTER, is_pointer};
@@ -8,6 +9,7 @@ use serde_json::{Map, Value};
 /// Stands for every name that a table does not list.
 const OTHERS: &str = "*";
 
+/// Which of the two plugins this is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Dialect {
     JsonRpc,
@@ -17,13 +19,13 @@ pub(crate) enum Dialect {
 #[derive(Debug)]
 pub(crate) struct Settings {
     pub(crate) dialect: Dialect,
-    /// By method or tool. `None` exempts it from `"*"`.
+    /// The table `methods` or `tools`. `None` stands for `NAME = false`, which exempts that name from `"*"`.
     calls: Vec<(String, Option<Sources>)>,
     /// Whether a batch with several guarded calls is one operation. Otherwise it is refused.
     pub(crate) guards_whole_batches: bool,
     /// The meanings of the upstream's error codes.
     errors: Vec<(i64, Meaning)>,
-    /// JSON-RPC error codes by the gateway's own code.
+    /// Maps the gateway's error codes, such as `key-reused`, to JSON-RPC error codes.
     refusal_codes: Vec<(String, i64)>,
     /// Whether refusals follow the Universal Commerce Protocol.
     pub(crate) refuses_as_ucp: bool,
@@ -31,18 +33,21 @@ pub(crate) struct Settings {
     pub(crate) retries_tool_errors: bool,
     /// Whether only the session that started an MCP task can fetch its result.
     pub(crate) tasks_need_session: bool,
+    /// Whether a guarded call without a key is refused. Otherwise the route asks its next plugin.
     pub(crate) required: bool,
+    /// The settings `scope` and `retention_ms`.
     pub(crate) bounds: Bounds,
 }
 
 /// Where the key of one method or tool is, in the order of precedence.
 #[derive(Debug)]
 pub(crate) struct Sources {
-    /// A JSON pointer into the arguments, and its steps.
+    /// A JSON pointer into the arguments: as it was written, and split into its unescaped steps.
     pub(crate) argument: Option<(String, Vec<String>)>,
     /// A member of `_meta`.
     pub(crate) meta: Option<String>,
     pub(crate) header: Option<ClientKey>,
+    /// Whether a call without a key from these sources gets one that is made from its path, name and arguments.
     pub(crate) derive: bool,
 }
 
@@ -54,7 +59,7 @@ impl Dialect {
         }
     }
 
-    /// The setting that points into a call's arguments.
+    /// The name of the setting that points into a call's arguments.
     pub(crate) fn argument(self) -> &'static str {
         match self {
             Self::JsonRpc => "param",
@@ -62,6 +67,7 @@ impl Dialect {
         }
     }
 
+    /// The name of the table that lists the guarded calls.
     fn calls(self) -> &'static str {
         match self {
             Self::JsonRpc => "methods",
@@ -72,7 +78,8 @@ impl Dialect {
 
 impl Settings {
     pub(crate) fn read(text: &str, dialect: Dialect) -> Result<Self, Vec<Problem>> {
-        // `Config` has no accessor for tables, so they are taken out before it reads the rest.
+        // `Config` has no accessor for tables, so they are taken out before it reads the rest. This first call
+        // only reports a configuration that is not a JSON object.
         Config::read(text)?;
         let mut fields = match serde_json::from_str(text) {
             Ok(Value::Object(fields)) => fields,
@@ -82,7 +89,8 @@ impl Settings {
         let tables = names.map(|name| (name, fields.remove(name)));
         let mut config = Config::read(&Value::Object(fields).to_string())?;
         let [calls, errors, refusal_codes] = tables.map(|(name, value)| {
-            // Makes the name known, for the message about an unknown field.
+            // The field was removed, so this reads nothing. It only adds the name to the known fields that the
+            // message about an unknown field lists.
             config.text(name);
             match value {
                 Some(Value::Object(table)) => table,
@@ -101,9 +109,10 @@ impl Settings {
         if !matches!(refusals.as_deref(), None | Some("json-rpc" | "ucp")) {
             config.problem("/refusals", "must be \"json-rpc\" or \"ucp\"");
         }
-        let mut of_mcp = |name| dialect == Dialect::Mcp && config.boolean(name).unwrap_or(false);
-        let retries_tool_errors = of_mcp("retry_tool_errors");
-        let tasks_need_session = of_mcp("tasks_need_session");
+        // `json-rpc` never reads these settings, so `finish` reports them as unknown there.
+        let mut mcp_flag = |name| dialect == Dialect::Mcp && config.boolean(name).unwrap_or(false);
+        let retries_tool_errors = mcp_flag("retry_tool_errors");
+        let tasks_need_session = mcp_flag("tasks_need_session");
         let settings = Self {
             dialect,
             calls: read_calls(calls, dialect, &mut config),
@@ -140,6 +149,7 @@ impl Settings {
     }
 }
 
+/// The entry for `name`, or else the entry `"*"`.
 fn lookup<'a, T>(table: &'a [(String, T)], name: &str) -> Option<&'a T> {
     let find = |name: &str| table.iter().find(|(listed, _)| listed == name);
     find(name).or_else(|| find(OTHERS)).map(|(_, value)| value)
@@ -170,6 +180,7 @@ fn read_calls(
         } else if value.is_object() {
             match read_sources(&value, dialect) {
                 Ok(sources) => calls.push((name, Some(sources))),
+                // These problems are located relative to the entry, so the entry's pointer is put in front.
                 Err(problems) => problems.iter().for_each(|problem| {
                     config.problem(&format!("{at}{}", problem.at), &problem.message);
                 }),
