@@ -1,7 +1,7 @@
-//! Finds where the values in JSON text begin and end.
+//! Finds where the values in JSON text begin and end, without decoding or copying them.
 //!
-//! `plugins/built-in/crates/rpc` compiles this file too. So it may use only `std` and `memchr`, and after a change you must
-//! run `make plugins`.
+//! `plugins/built-in/crates/rpc` compiles this file too. So it may use only `std` and `memchr`, and after a
+//! change you must run `make plugins`.
 
 use std::ops::Range;
 
@@ -10,7 +10,8 @@ use memchr::memchr2;
 /// The position of one value in the text.
 pub(crate) type Span = Range<usize>;
 
-/// A position in JSON text. Its methods return `None` where the grammar is violated.
+/// A cursor in JSON text. Its methods return `None` where the grammar is violated. Inside strings, escapes and
+/// control characters are not validated.
 pub(crate) struct Scanner<'a> {
     text: &'a [u8],
     at: usize,
@@ -25,16 +26,19 @@ impl<'a> Scanner<'a> {
         Self { text, at }
     }
 
-    /// Skips one value, and checks its grammar. It does not recurse, so nesting costs one byte for each level.
+    /// Skips one value, checks its grammar, and returns its span. It does not recurse, so each level of nesting
+    /// costs only one byte of memory.
     pub(crate) fn value(&mut self) -> Option<Span> {
         self.peek()?;
         let start = self.at;
+        // The closing bracket of each array or object that is still open, the innermost last.
         let mut closers = Vec::new();
         loop {
             match self.peek()? {
                 opener @ (b'[' | b'{') => {
                     self.at += 1;
                     let closer = if opener == b'[' { b']' } else { b'}' };
+                    // An empty container is a complete value. In any other, go on with its first child.
                     if !self.token(closer) {
                         closers.push(closer);
                         self.before_child(closer)?;
@@ -87,10 +91,12 @@ impl<'a> Scanner<'a> {
         Some(start..self.at)
     }
 
+    /// Skips an array or object. It only counts brackets outside strings, and does not check that they match.
     fn unchecked_container(&mut self) -> Option<()> {
         let (mut at, mut depth) = (self.at, 0_usize);
         loop {
             match self.text.get(at)? {
+                // Stop on the closing quote, because the loop adds 1.
                 b'"' => at = end_of_string(self.text, at)? - 1,
                 b'[' | b'{' => depth += 1,
                 b']' | b'}' if depth == 1 => break,
@@ -103,7 +109,7 @@ impl<'a> Scanner<'a> {
         Some(())
     }
 
-    /// Skips the name that each value in an object has.
+    /// In an object, skips the name and the colon before the next value. In an array, does nothing.
     fn before_child(&mut self, closer: u8) -> Option<()> {
         if closer == b'}' {
             self.name()?;
@@ -125,12 +131,14 @@ impl<'a> Scanner<'a> {
         Some(())
     }
 
+    /// Skips `word`, such as `true`. `None` if the text does not continue with it.
     pub(crate) fn word(&mut self, word: &[u8]) -> Option<()> {
         self.text[self.at..].starts_with(word).then(|| self.at += word.len())
     }
 
     fn number(&mut self) -> Option<()> {
         self.byte(b'-');
+        // No digit may follow a leading zero.
         if !self.byte(b'0') {
             self.run(u8::is_ascii_digit)?;
         }
@@ -144,7 +152,7 @@ impl<'a> Scanner<'a> {
         Some(())
     }
 
-    /// Skips one or more bytes of a kind.
+    /// Skips all consecutive bytes that satisfy `is_of_kind`. `None` if there is not at least one.
     fn run(&mut self, is_of_kind: impl Fn(&u8) -> bool) -> Option<()> {
         let count = self.text[self.at..].iter().take_while(|byte| is_of_kind(byte)).count();
         self.at += count;
@@ -159,7 +167,7 @@ impl<'a> Scanner<'a> {
         self.text.get(self.at).copied()
     }
 
-    /// Skips white space, and then `expected` if it is there.
+    /// Skips white space, and then `expected` if it is there. Returns whether it was.
     pub(crate) fn token(&mut self, expected: u8) -> bool {
         self.peek();
         self.byte(expected)
@@ -177,13 +185,17 @@ pub(crate) fn is_space(byte: &u8) -> bool {
     matches!(byte, b' ' | b'\t' | b'\n' | b'\r')
 }
 
+/// The offset just after the closing quote of the string whose opening quote is at `start`. `None` if the
+/// string does not end.
 fn end_of_string(text: &[u8], start: usize) -> Option<usize> {
-    // Most strings and runs between escapes are short, and end before `memchr2` would pay off.
+    // Most strings, and most runs of text between escapes, are so short that `memchr2` would not pay off. So it
+    // is used only after this many bytes without a quote or backslash.
     const SHORT_BYTES: usize = 32;
     let (mut at, mut run_start) = (start + 1, start);
     loop {
         match text.get(at)? {
             b'"' => return Some(at + 1),
+            // Skip the backslash and the byte after it, which may be a quote. A new run begins here.
             b'\\' => (at, run_start) = (at + 2, at),
             _ if at - run_start < SHORT_BYTES => at += 1,
             _ => at += memchr2(b'"', b'\\', &text[at..])?,

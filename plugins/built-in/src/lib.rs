@@ -1,8 +1,8 @@
-//! The plugins that come inside the program. They are ordinary components: the host treats them
-//! exactly like a file that a policy names.
+//! The built-in plugins, which are embedded in the `oncegate` binary. They are ordinary WebAssembly components:
+//! the plugin host treats them exactly like a file that a policy names.
 //!
-//! They lie here compiled, so that building the program needs no WebAssembly target. `make plugins`
-//! writes them anew, and `plugins/tools/generate` tests that they are what their sources give.
+//! The compiled files are committed, so that building the binary needs no WebAssembly target. `make plugins`
+//! rebuilds them, and `plugins/tools/generate` tests that they match their sources.
 
 macro_rules! components {
     ($($name:literal),+ $(,)?) => {
@@ -10,7 +10,7 @@ macro_rules! components {
     };
 }
 
-/// Name and bytes of each; the source of `NAME` is `plugins/built-in/crates/NAME`.
+/// The name and the component of each built-in plugin. The source of `NAME` is `plugins/built-in/crates/NAME`.
 pub const COMPONENTS: &[(&str, &[u8])] = components![
     "header-key",
     "fingerprint",
@@ -29,11 +29,11 @@ pub const COMPONENTS: &[(&str, &[u8])] = components![
 pub struct Frozen {
     /// The component, from `plugins/built-in/frozen`.
     pub component: &'static [u8],
-    /// The members of a configuration that it accepts.
+    /// The names of the settings that this version accepts in its `config`.
     pub settings: &'static [&'static str],
 }
 
-/// `builtin:NAME` of release 0.1.0, if that decided otherwise than today's.
+/// `builtin:NAME` of release 0.1.0, if its decisions differ from those of the current version.
 pub fn frozen(name: &str) -> Option<Frozen> {
     match name {
         "graphql" => Some(Frozen {
@@ -48,7 +48,8 @@ pub fn frozen(name: &str) -> Option<Frozen> {
     }
 }
 
-/// `builtin:NAME` of release 0.2.0, if that gave other keys than today's with this `style`.
+/// `builtin:NAME` of release 0.2.0, if its keys differ from those of the current version. `style` is the
+/// setting of `webhook-id`.
 pub fn frozen_0_2(name: &str, style: Option<&str>) -> Option<Frozen> {
     match (name, style) {
         ("graphql", _) => Some(Frozen {
@@ -68,7 +69,8 @@ pub fn frozen_0_2(name: &str, style: Option<&str>) -> Option<Frozen> {
 pub mod internal {
     use super::Frozen;
 
-    /// `builtin:NAME` of release 0.3.0, if that gave other keys than today's with this `style`.
+    /// `builtin:NAME` of release 0.3.0, if its keys differ from those of the current version. `style` is the
+    /// setting of `webhook-id`.
     pub fn frozen_0_3(name: &str, style: Option<&str>) -> Option<Frozen> {
         match (name, style) {
             ("webhook-id", Some("shopify" | "shopify-event")) => Some(Frozen {
@@ -80,10 +82,10 @@ pub mod internal {
     }
 }
 
-/// The component behind `builtin:NAME`.
+/// The component of `builtin:NAME`.
 ///
 /// # Errors
-/// There is none of this name; the error says which there are.
+/// No built-in plugin has this name. The message lists those that exist.
 pub fn component(name: &str) -> Result<&'static [u8], String> {
     match COMPONENTS.iter().find(|(known, _)| *known == name) {
         Some((_, bytes)) => Ok(bytes),

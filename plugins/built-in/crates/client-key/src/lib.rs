@@ -1,9 +1,8 @@
-//! The key that a client sends in a header of its own, for the plugins that read one.
+//! Reads the key that a client sends in a header, such as `Idempotency-Key`. Several plugins share this crate.
 //!
-//! How a key may be *written* is decided here (`value`); what a key may *be* is decided by the
-//! gateway, for every plugin alike. Anything that is not clearly one key is refused rather than
-//! ignored: a request whose key went unnoticed would run unprotected, although its client was
-//! promised otherwise.
+//! The module `value` decides how a key may be *written* in the header. The gateway decides which keys are
+//! *valid*, in the same way for every plugin. Anything that is not clearly one key is refused rather than
+//! ignored: a request whose key went unnoticed would run unprotected, although its client relies on the key.
 
 mod settings;
 mod value;
@@ -13,17 +12,18 @@ pub use settings::ClientKey;
 pub use value::Syntax;
 
 impl ClientKey {
-    /// What a client has to send.
+    /// What a client has to send, as a phrase for error messages: `the header Idempotency-Key`.
     pub fn asked(&self) -> String {
         format!("the header {}", self.header)
     }
 
-    /// Whether every plain value is a key, bare or quoted.
+    /// Whether these settings accept every ordinary key, quoted or not, up to the gateway's own length limit.
+    /// Only then may the gateway read such keys itself, without calling the plugin.
     pub fn takes_plain_keys(&self) -> bool {
         self.syntax == Syntax::Lenient && self.max_bytes == settings::KEY_BYTES_MAX as usize
     }
 
-    /// The decision for the lines of the header, in the order they came.
+    /// Decides from all lines of the header, in the order in which they were sent.
     pub fn decide(&self, lines: &[Vec<u8>]) -> Decision {
         let name = &self.header;
         match lines {
@@ -36,8 +36,8 @@ impl ClientKey {
                 Ok(key) => track(KeySource::Client(key)),
                 Err(why) => bad_request("key-invalid", format!("{name}: {why}")),
             },
-            // Also when they are equal: some hop on the way may join them, others keep one, and
-            // the same request would be known under two keys.
+            // Several lines are refused even if they are equal. One proxy may join them and another may keep
+            // only one, so the same request could arrive with two different keys.
             _ => bad_request("key-invalid", format!("{name}: more than one line")),
         }
     }

@@ -1,27 +1,28 @@
-//! Where the key stands and how it may be written.
+//! The settings that say which header has the client's key, and how the key may be written.
 
 use oncegate_plugin_sdk::Config;
 
 use crate::value::Syntax;
 
-/// The gateway accepts no longer keys from anyone.
+/// The longest key that the gateway accepts from any plugin.
 pub(crate) const KEY_BYTES_MAX: u64 = 255;
 
-/// What may be set, with its defaults.
+/// The settings for a key in a header.
 #[derive(Debug, PartialEq)]
 pub struct ClientKey {
-    /// Which header: `Idempotency-Key`.
+    /// The header's name. The default is `Idempotency-Key`.
     pub header: String,
-    /// Whether a request without the header is refused: no.
+    /// Whether a request without the header is refused. The default is `false`.
     pub required: bool,
-    /// How a key may be written: leniently.
+    /// How a key may be written. The default is `Lenient`.
     pub syntax: Syntax,
-    /// The longest key, in bytes after unquoting: 255.
+    /// The longest key, in bytes after unquoting. The default is 255.
     pub max_bytes: usize,
 }
 
 impl ClientKey {
-    /// Takes its fields; what is wrong is noted there.
+    /// Reads these settings from `config`, and records any errors in it. After an error the result has
+    /// placeholder values, and `Config::finish` fails.
     pub fn read(config: &mut Config) -> Self {
         let header = config.text("header").unwrap_or_else(|| "Idempotency-Key".into());
         let required = config.boolean("required").unwrap_or(false);
@@ -42,13 +43,13 @@ impl ClientKey {
                 Syntax::Strict
             }
         };
-        // Refused above if it is more.
+        // A larger value was reported above. The limit only makes the cast safe.
         let max_bytes = max_bytes.min(KEY_BYTES_MAX) as usize;
         Self { header, required, syntax, max_bytes }
     }
 }
 
-/// A token of HTTP (RFC 9110, section 5.6.2).
+/// Whether `name` is an HTTP token (RFC 9110, section 5.6.2).
 fn is_header_name(name: &str) -> bool {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
     !name.is_empty() && name.bytes().all(allowed)

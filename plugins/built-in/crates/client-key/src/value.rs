@@ -1,14 +1,15 @@
-//! How a key may be written in a header.
+//! Parses the value of a key header.
 //!
-//! A value that begins with a quote is a String of Structured Fields (RFC 9651): that is what
-//! the header's specification asks for. Parameters behind it are checked and ignored. The
-//! crate `sfv` reads it; a reader of our own would have to be proved equal to it.
+//! A value that begins with a quote is a String of Structured Fields (RFC 9651), as the specification of
+//! `Idempotency-Key` requires. Parameters after it are checked and ignored. The crate `sfv` parses it, because
+//! a parser of our own would have to be proved equivalent.
 //!
-//! Most clients send a bare key, so by default that is the same key as the quoted one. A bare
-//! key is visible ASCII without `"`, `\`, `,` and `;`. That covers UUIDs, ULIDs, base64 and
-//! slugs, and leaves out what could mean something else: `a, b` may be two lines that some hop
-//! joined, and `a;b` an item with a parameter, where ignoring the parameter would make one key
-//! of `a;b` and `a;c`. Who needs these characters, or spaces, quotes the key.
+//! Most clients send a *bare* key, without quotes, so by default `abc` is the same key as `"abc"`. A bare key
+//! is visible ASCII without `"`, `\`, `,` and `;`. That covers UUIDs, ULIDs, base64 and slugs, and excludes
+//! what is ambiguous. `a, b` may be two header lines that a proxy joined. `a;b` may be an item with a
+//! parameter, and ignoring the parameter would make `a;b` and `a;c` the same key.
+//!
+//! A client that needs these characters or spaces in its key must put the key in quotes.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -25,7 +26,7 @@ pub enum Syntax {
     Strict,
 }
 
-/// Why a value is not a key. The sentences never repeat the value.
+/// Why a value is not a key. The messages never include the value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Invalid {
     Empty,
@@ -72,7 +73,7 @@ pub(crate) fn parse(line: &[u8], syntax: Syntax, max_bytes: usize) -> Result<Str
     Ok(key.into_owned())
 }
 
-/// Without the optional white space that HTTP allows around a field value.
+/// Removes the spaces and tabs that HTTP allows around a header's value.
 fn trim(mut line: &[u8]) -> &[u8] {
     while let [b' ' | b'\t', rest @ ..] | [rest @ .., b' ' | b'\t'] = line {
         line = rest;
@@ -92,7 +93,7 @@ fn bare(line: &[u8]) -> Result<&str, Invalid> {
     std::str::from_utf8(line).map_err(|_| Invalid::NotBare)
 }
 
-/// Takes the String out of an Item and ignores its parameters.
+/// A visitor for `sfv`'s parser. It returns the item's string, and ignores the item's parameters.
 struct QuotedKey;
 
 impl<'de> ItemVisitor<'de> for QuotedKey {

@@ -1,27 +1,28 @@
-//! Key, scope and fingerprint, each from several sources.
+//! `builtin:composite`: makes the key, the scope and the fingerprint each from several parts of the request.
 //!
-//! For operations that no single value identifies: a tenant's header with an order's number in the
-//! path, say. It only names the sources; the gateway finds their values, frames and hashes them.
+//! It is for operations that no single value identifies, for example a tenant's header together with an order
+//! number in the path. The plugin only lists the parts. The gateway looks up their values and hashes them.
 
 use oncegate_plugin_sdk::{
     Config, Decision, EmptyValues, KeySource, Manifest, Part, Plugin, Problem, Tracking,
     bad_request, export, manifest, tracking, words,
 };
 
-/// What may be set, with its defaults.
+/// The plugin's settings.
 #[derive(Debug, PartialEq)]
 struct Composite {
-    /// What the key is made from; at least one source that differs from request to request.
+    /// The parts of the key. At least one of them must differ from request to request.
     key: Vec<Part>,
-    /// Narrows whose key it is: the route's scope as it is.
+    /// Parts that divide the route's scope further. By default there are none.
     scope: Vec<Part>,
-    /// What must be equal when the key is seen again: as the route says.
+    /// The parts that must be equal when the key is used again. If empty, the route's fingerprint applies.
     fingerprint: Vec<Part>,
-    /// Whether a request that lacks a source of the key or the scope is refused: no, it has no
-    /// key here.
+    /// Whether a request that lacks a part of the key or the scope is refused. By default it just has no key,
+    /// and the route asks its next plugin.
     required: bool,
+    /// The setting `empty_is_missing`.
     empty: EmptyValues,
-    /// How long the record should be kept: as the route says.
+    /// How long the record should be kept. With `None`, the route's retention applies.
     retention_ms: Option<u64>,
 }
 
@@ -49,11 +50,11 @@ impl Composite {
         Ok(Self { key, scope, fingerprint, required, empty, retention_ms })
     }
 
-    /// The decision, given which parts the request lacks. A scope that is absent would be
-    /// everybody's.
+    /// Decides about the current request. `is_absent` says whether it lacks a part. A request without a part of
+    /// the scope gets no key either, because all such callers would share one scope.
     fn decide(&self, is_absent: impl Fn(&Part) -> bool) -> Decision {
-        let lacks = self.key.iter().chain(&self.scope).any(is_absent);
-        match (lacks, self.required) {
+        let lacks_part = self.key.iter().chain(&self.scope).any(is_absent);
+        match (lacks_part, self.required) {
             (true, true) => {
                 bad_request("key-missing", "a value that identifies this operation is missing")
             }
@@ -79,6 +80,7 @@ impl Plugin for Composite {
     }
 
     fn derive(&self) -> Result<Decision, String> {
+        // If empty values leave the request without a key, treat all parts as absent.
         let is_empty = self.empty.leave_no_key(&self.key);
         Ok(self.decide(|part| is_empty || words::is_absent(part)))
     }

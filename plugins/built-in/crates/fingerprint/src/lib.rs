@@ -1,8 +1,8 @@
-//! A key for clients that send none: made from the parts of the request that the operator says
-//! mean "the same thing again".
+//! `builtin:fingerprint`: makes a key from the request itself, for clients that send none. The operator lists
+//! the parts of a request, and two requests in which those parts are equal are one operation.
 //!
-//! An ordinary plugin without privileges: it only names the parts. The gateway finds their
-//! values, frames and hashes them, so a body never comes in here.
+//! This is an ordinary plugin without privileges. It only lists the parts. The gateway looks up their values
+//! and hashes them, so the plugin never copies the whole body.
 
 mod settings;
 
@@ -26,8 +26,11 @@ impl Plugin for Fingerprint {
 
     fn derive(&self) -> Result<Decision, String> {
         let Settings { parts, absent, empty, .. } = &self.0;
+        // If empty values leave the request without a key, treat all parts as absent. With `absent =
+        // "include"`, an empty value is a value like any other.
         let is_empty = *absent != Absent::Include && empty.leave_no_key(parts);
         let mut decision = decide(&self.0, |part| is_empty || words::is_absent(part));
+        // The gateway has no part for the host, so the host is added as text.
         if self.0.has_host
             && let Decision::Track(tracking) = &mut decision
             && let KeySource::Derived(parts) = &mut tracking.key
@@ -40,7 +43,7 @@ impl Plugin for Fingerprint {
 
 export!(Fingerprint);
 
-/// The decision, given which parts the request lacks.
+/// Decides about the current request. `is_absent` says whether it lacks a part.
 fn decide(settings: &Settings, is_absent: impl Fn(&Part) -> bool) -> Decision {
     let missing = || settings.parts.iter().any(&is_absent);
     match settings.absent {

@@ -1,4 +1,4 @@
-//! The configuration of this plugin.
+//! The configuration of `builtin:fingerprint`: which parts of a request make up its key.
 
 use oncegate_plugin_sdk::words::{self, NOT_A_POINTER, is_pointer};
 use oncegate_plugin_sdk::{Bounds, Config, EmptyValues, Part, Problem};
@@ -6,33 +6,35 @@ use oncegate_plugin_sdk::{Bounds, Config, EmptyValues, Part, Problem};
 /// A part that only this plugin has. The gateway has no part for the host, so it is added as text.
 const HOST: &str = "host";
 
-/// What may be set, with its defaults.
+/// The plugin's settings.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Settings {
-    /// What the key is made from; at least one.
+    /// The parts of the key, without `host`. There is at least one.
     pub(crate) parts: Vec<Part>,
     /// Whether the host that the client asked for is part of the key too.
     pub(crate) has_host: bool,
-    /// What to do when a part that was asked for by name is not there: pass.
+    /// What to do if the request lacks one of the parts.
     pub(crate) absent: Absent,
+    /// The setting `empty_is_missing`.
     pub(crate) empty: EmptyValues,
+    /// The settings `scope` and `retention_ms`.
     pub(crate) bounds: Bounds,
 }
 
-/// A named part (a header, a parameter, a JSON value, the caller) is missing.
+/// What happens if a request lacks a part, such as a header, a parameter, a JSON value or the caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Absent {
-    /// There is no key here. The default, since the alternative is one key for every request
-    /// that lacks the value.
+    /// The request has no key. This is the default, because otherwise all requests that lack the value could
+    /// share one key.
     Pass,
-    /// Answer 400.
+    /// The request is refused with 400.
     Reject,
-    /// "Not there" counts as a value.
+    /// The request gets a key, in which "missing" counts as the part's value.
     Include,
 }
 
 impl Settings {
-    /// Reads the JSON text, naming every mistake.
+    /// Parses the configuration from JSON text. The error lists every mistake.
     pub(crate) fn read(config: &str) -> Result<Self, Vec<Problem>> {
         let mut config = Config::read(config)?;
         let words = config.texts("parts").unwrap_or_default();
@@ -50,7 +52,8 @@ impl Settings {
     }
 }
 
-/// `body-json` or `form` together with `ignore` is one part: the body without those values.
+/// Parses the names in the setting `parts`. `ignore` is merged into the part `body-json` or `form`, which then
+/// stands for the body without those values.
 fn read_parts(config: &mut Config, words: &[String], ignore: &[String]) -> Vec<Part> {
     if words.iter().all(|word| word == HOST) {
         config.problem(
@@ -58,21 +61,22 @@ fn read_parts(config: &mut Config, words: &[String], ignore: &[String]) -> Vec<P
             "at least one part is needed, because otherwise all requests would get the same key",
         );
     }
-    let mut found = Vec::with_capacity(words.len());
+    let mut parts = Vec::with_capacity(words.len());
     for (index, word) in words.iter().enumerate().filter(|(_, word)| *word != HOST) {
         match words::parse(word) {
             Ok(Part::BodyJson) if !ignore.is_empty() => {
-                found.push(Part::JsonWithout(ignore.to_vec()));
+                parts.push(Part::JsonWithout(ignore.to_vec()));
             }
-            Ok(Part::FormWithout(_)) => found.push(Part::FormWithout(ignore.to_vec())),
-            Ok(part) => found.push(part),
+            Ok(Part::FormWithout(_)) => parts.push(Part::FormWithout(ignore.to_vec())),
+            Ok(part) => parts.push(part),
             Err(message) => config.problem(&format!("/parts/{index}"), &message),
         }
     }
-    found
+    parts
 }
 
-/// What is ignored of JSON is named by pointers, of a form by the names of its fields.
+/// Checks the setting `ignore`. It lists JSON pointers for the part `body-json`, and field names for the part
+/// `form`. So it needs exactly one of these two parts.
 fn check_ignore(config: &mut Config, words: &[String], ignore: &[String]) {
     let has = |wanted: &str| words.iter().any(|word| word == wanted);
     match (has("body-json"), has("form")) {

@@ -1,16 +1,17 @@
-//! What a request asks a GraphQL server for, as far as it says so.
+//! The fields of a GraphQL request that say which operation to run, and whether that operation is a mutation.
 
 use crate::document::{self, Kind, Operation};
 use crate::inline::{self, Inline};
 
-/// One operation, as it stands in the body.
+/// One requested operation, with the fields that the JSON body has for it.
 #[derive(Debug, Default)]
 pub(crate) struct Asked {
     /// `operationName`.
     pub(crate) name: Option<String>,
-    /// `query`, the text of the document. Clients leave it out where the server knows it.
+    /// `query`, the text of the document. Clients leave it out for a *persisted* document, which the server
+    /// already has.
     pub(crate) text: Option<String>,
-    /// Whether the text is too long for a plugin to be given at once.
+    /// Whether the text exceeds the 64 KiB that the gateway hands to a plugin at once.
     pub(crate) is_long: bool,
     /// The SHA-256 of the text, by which Apollo's automatic persisted queries name it.
     pub(crate) hash: Option<String>,
@@ -18,23 +19,25 @@ pub(crate) struct Asked {
     pub(crate) id: Option<String>,
 }
 
-/// What is known about it.
+/// Whether the requested operation is a mutation, as far as the request and the policy show.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Intent {
-    /// It changes nothing; holds what it is.
+    /// The operation is treated as a read, and forwarded without protection. The text is the reason, for the
+    /// log.
     Read(&'static str),
     /// A mutation with its text, and its name if it has one.
     Mutation(Option<String>),
-    /// A mutation without its text, since the policy lists it.
+    /// A persisted document that the setting `mutations` lists.
     Listed,
-    /// Its text may follow, and until then nobody knows.
+    /// A persisted document with a name and a hash that are not listed. It may be a query or a mutation. The
+    /// client may send its text in a later request.
     Unknown,
-    /// Nothing is asked for.
+    /// The request has no text, name, id or hash.
     Nothing,
 }
 
 impl Asked {
-    /// `mutations` are the names that the policy lists.
+    /// Classifies the operation. `mutations` is the setting of that name.
     pub(crate) fn intent(&self, mutations: &[String]) -> Intent {
         if self.text.is_some() {
             return self.intent_of_text();
@@ -47,17 +50,19 @@ impl Asked {
             return Intent::Unknown;
         }
         match self.name.is_some() || self.id.is_some() || self.hash.is_some() {
+            // The gateway recognises this reason by its first words.
             true => Intent::Read("a persisted document that is not listed as a mutation"),
             false => Intent::Nothing,
         }
     }
 
-    /// The values in the text of the operation that runs.
+    /// The literal values in the text of the operation that the server will run.
     pub(crate) fn inline(&self) -> Option<Inline> {
         inline::read(self.running()?.rest)
     }
 
-    /// Of several operations in one document the named one runs. An empty name is no name.
+    /// The operation of the document that the server will run: the one that `operationName` selects, or the
+    /// first one if that name is absent or empty.
     fn running(&self) -> Option<Operation<'_>> {
         let mut operations = document::operations(self.text.as_ref()?).into_iter();
         match self.name.as_deref() {
@@ -71,7 +76,7 @@ impl Asked {
         match running.map(|operation| operation.kind) {
             Some(Kind::Query) => Intent::Read("a GraphQL query changes nothing"),
             Some(Kind::Subscription) => Intent::Read("a GraphQL subscription"),
-            // What cannot be read may change something.
+            // If the operation is not found in the text, assume a mutation, because it may change something.
             Some(Kind::Mutation) | None => {
                 let name = running.and_then(|operation| operation.name).map(Into::into);
                 Intent::Mutation(self.name.clone().or(name))
@@ -80,11 +85,12 @@ impl Asked {
     }
 }
 
-/// Whether a name is the listed one, in which one `*` stands for any text.
+/// Whether `name` matches `pattern`, in which one `*` stands for any text.
 fn fits(pattern: &str, name: &str) -> bool {
     match pattern.split_once('*') {
         None => pattern == name,
         Some((start, end)) => {
+            // The length check keeps `start` and `end` from matching the same characters.
             name.len() >= start.len() + end.len() && name.starts_with(start) && name.ends_with(end)
         }
     }

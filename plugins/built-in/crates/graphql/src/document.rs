@@ -1,5 +1,7 @@
-//! Which operations a GraphQL document has. Their insides are skipped, so this is no parser: it
-//! knows strings, comments and brackets (specification of October 2021, section 2).
+//! Lists the operations in a GraphQL document, with their kinds and names.
+//!
+//! This is not a full parser. It skips the body of each operation, and knows only names, strings, comments and
+//! brackets (GraphQL specification of October 2021, section 2).
 
 /// What an operation does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,14 +20,18 @@ pub(crate) struct Operation<'a> {
     pub(crate) rest: &'a str,
 }
 
-/// The operations in order. Of what is not a document, whatever looks like one.
+/// The operations of a document, in order. The syntax is not validated: for an invalid document, this returns
+/// whatever looks like an operation.
 pub(crate) fn operations(document: &str) -> Vec<Operation<'_>> {
     let mut found: Vec<Operation<'_>> = Vec::new();
-    // Whether the next name is that of the last operation, and whether a body is due.
+    // `is_name_next`: an operation's keyword was just read, so a name that follows is the operation's name.
+    // `has_head`: a definition has begun with a keyword, such as `mutation` or `fragment`, and the `{` of its
+    // body has not been read yet.
     let (mut is_name_next, mut has_head) = (false, false);
     let mut depth = 0_usize;
     let mut rest = document;
     while let Some(first) = rest.chars().next() {
+        // The length of the next token: a comment, a string, a name, or any single character.
         let length = match first {
             '#' => rest.find(['\n', '\r']).unwrap_or(rest.len()),
             '"' => string_length(rest),
@@ -39,6 +45,7 @@ pub(crate) fn operations(document: &str) -> Vec<Operation<'_>> {
         rest = after;
         match first {
             '{' | '(' | '[' => {
+                // A body without a keyword before it is the short form of a query: `{ user { id } }`.
                 if depth == 0 && first == '{' && !std::mem::take(&mut has_head) {
                     found.push(Operation { kind: Kind::Query, name: None, rest });
                 }
@@ -74,8 +81,10 @@ fn kind(word: &str) -> Option<Kind> {
     }
 }
 
-/// Of the string that begins here, with its quotes.
+/// The length in bytes of the string at the start of `text`, including its quotes. An unterminated string
+/// extends to the end of `text`.
 pub(crate) fn string_length(text: &str) -> usize {
+    // In a block string (`"""`), the only escape is `\"""`. In an ordinary string, `\` escapes any character.
     let (quote, escape) = match text.starts_with("\"\"\"") {
         true => ("\"\"\"", "\\\"\"\""),
         false => ("\"", "\\"),
@@ -87,10 +96,10 @@ pub(crate) fn string_length(text: &str) -> usize {
         }
         let escaped = rest.starts_with(escape);
         at += if escaped { escape.len() } else { 0 };
-        // What is escaped, or any other character.
-        let is_skipped = !escaped || escape.len() == 1;
+        // Skip one character: an ordinary one, or the one after a `\`. The escape `\"""` is already complete.
+        let skips_character = !escaped || escape.len() == 1;
         let next = text.get(at..).and_then(|rest| rest.chars().next());
-        at += next.filter(|_| is_skipped).map_or(0, char::len_utf8);
+        at += next.filter(|_| skips_character).map_or(0, char::len_utf8);
     }
     text.len()
 }

@@ -1,9 +1,12 @@
-//! The values that a mutation has in its text, and not in `variables`.
+//! Extracts the *inline values* of a mutation: the literals in its text, such as the 2 in `adjust(delta: 2)`.
+//! They are part of its key, like the values in `variables`.
 //!
-//! Only the outermost arguments count: those below a field with arguments shape the answer. White
-//! space, commas, comments and the order of arguments and members do not count either, so a client
-//! that is built anew keeps its key. Fragments are not read. Whatever is left out here cannot make
-//! a mutation run twice: two texts with one key get 422.
+//! Only the outermost arguments count. Those below a field that has arguments only shape the response. White
+//! space, commas, comments and the order of arguments and object fields are ignored, so that a rebuilt client
+//! keeps its keys. Fragments are not read.
+//!
+//! What is ignored here cannot make a mutation run twice. If two different texts get the same key, their
+//! fingerprints differ, and the second is refused with 422.
 
 use std::iter::Peekable;
 
@@ -15,7 +18,7 @@ const OPERATION_BYTES_MAX: usize = 256 << 10;
 /// The deepest nesting of lists and objects in one value.
 const DEPTH_MAX: usize = 32;
 
-/// What tells a mutation from others with its name and variables.
+/// What distinguishes a mutation from others that have the same name and variables.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Inline {
     /// The literal keys of its `@idempotent` directives.
@@ -24,18 +27,22 @@ pub(crate) enum Inline {
     Values(String),
 }
 
-/// `operation` begins after the keyword. `None` if it has no literal value, or cannot be read.
+/// Reads the inline values. `operation` is the document's text after the keyword `mutation`. Returns `None` if
+/// the operation has no literal value, is too long, or cannot be parsed.
 pub(crate) fn read(operation: &str) -> Option<Inline> {
     if operation.len() > OPERATION_BYTES_MAX {
         return None;
     }
     let mut reader = Reader { tokens: Tokens(operation).peekable(), has_literal: false };
     let (mut values, mut keys) = (String::new(), String::new());
+    // `depth` counts the open `{`. `has_arguments` says whether the latest field had arguments.
     let (mut depth, mut has_arguments) = (0_usize, false);
+    // The latest name, to which a following `(` belongs, and whether it came after `@`.
     let (mut name, mut is_directive) = ("", false);
     loop {
         match reader.tokens.next()? {
             "@" => (name, is_directive) = (reader.tokens.next()?, true),
+            // Before the operation's body, parentheses hold the definitions of its variables.
             "(" if depth == 0 && !is_directive => values += &reader.defaults()?,
             "(" => {
                 let arguments = reader.members(")", 0)?;
@@ -45,8 +52,10 @@ pub(crate) fn read(operation: &str) -> Option<Inline> {
                 has_arguments |= !is_directive;
                 values += &format!("{}({})", core::mem::take(&mut name), joined(&arguments));
             }
+            // The selection below a field with arguments only shapes the response.
             "{" if has_arguments => reader.skip_selection()?,
             "{" => depth += 1,
+            // The end of the operation.
             "}" if depth <= 1 => break,
             "}" => depth -= 1,
             other => (name, is_directive, has_arguments) = (other, false, false),
@@ -58,7 +67,7 @@ pub(crate) fn read(operation: &str) -> Option<Inline> {
     }
 }
 
-/// An empty string is no key.
+/// The value of an argument of `@idempotent`, with its quotes, if the argument is `key` and a non-empty string.
 fn literal_key<'a>((name, value): &'a (&str, String)) -> Option<&'a str> {
     let is_text = value.starts_with('"') && !value.trim_matches('"').is_empty();
     (*name == "key" && is_text).then_some(value)
@@ -70,7 +79,7 @@ fn joined(members: &[(&str, String)]) -> String {
 
 struct Reader<'a> {
     tokens: Peekable<Tokens<'a>>,
-    /// Whether a value so far was something else than variables.
+    /// Whether any value so far contained a literal, and not only variables.
     has_literal: bool,
 }
 
@@ -82,7 +91,7 @@ impl<'a> Reader<'a> {
             match self.tokens.next()? {
                 "$" => variable = self.tokens.next()?,
                 "=" => defaults.push((variable, self.value(0)?)),
-                // The arguments of a directive.
+                // Skip the arguments of a directive on a variable.
                 "(" => drop(self.members(")", 0)?),
                 ")" => break,
                 _ => {}
@@ -92,7 +101,7 @@ impl<'a> Reader<'a> {
         Some(joined(&defaults))
     }
 
-    /// Reads `name: value` until `end`, and sorts them.
+    /// Reads pairs `name: value` up to the token `end`, and returns them sorted.
     fn members(&mut self, end: &str, depth: usize) -> Option<Vec<(&'a str, String)>> {
         let mut members = Vec::new();
         while self.tokens.next_if_eq(&end).is_none() {
@@ -104,6 +113,7 @@ impl<'a> Reader<'a> {
         Some(members)
     }
 
+    /// Reads one value, and returns its canonical text. `depth` counts the lists and objects around it.
     fn value(&mut self, depth: usize) -> Option<String> {
         if depth > DEPTH_MAX {
             return None;
@@ -140,7 +150,8 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Names, numbers, strings and punctuation, without what GraphQL ignores.
+/// Splits the remaining text into names, numbers, strings and punctuation. It skips what GraphQL ignores: white
+/// space, commas, comments and byte order marks.
 struct Tokens<'a>(&'a str);
 
 impl<'a> Iterator for Tokens<'a> {

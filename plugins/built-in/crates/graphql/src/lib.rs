@@ -1,11 +1,16 @@
-//! A key from the name and the variables of a GraphQL mutation.
+//! `builtin:graphql`: makes the key from the name and the variables of a GraphQL mutation.
 //!
-//! All of GraphQL goes through one path with POST. Queries change nothing and are let through;
-//! mutations are one operation each, told apart by their name and what they are given. Of the text
-//! only the [`inline`] values count: a client that is built anew sends it with other spaces.
+//! All GraphQL requests are POSTs to one path. Queries change nothing, so they are forwarded without
+//! protection. Each mutation is an operation, which its name and its input identify. Of the document's text,
+//! only the [`inline`] values are part of the key, because a rebuilt client may format the text differently.
 //!
-//! A client may send the hash of the text in its place, and the text when that did not work. Both
-//! are one operation, so they have one key, and fit one record by that hash.
+//! With *persisted documents*, a client sends a hash or an id instead of the text. If the server does not know
+//! the hash, the client repeats the request with the text. Both requests are one operation, so they must find
+//! the same record, and they are compared by that hash.
+//!
+//! Many lists of parts here have the form `A, or(), B`. New records are made from A, and the gateway also
+//! accepts an existing record that was made from B. In a fingerprint, an empty A or B stands for the route's
+//! fingerprint.
 
 mod asked;
 mod document;
@@ -19,10 +24,11 @@ use oncegate_plugin_sdk::{
     bad_request, body, export, manifest, or, tools, tracking,
 };
 
-/// Relay's compiler lets no mutation have another name.
+/// The default of the setting `mutations`. Relay's compiler requires the name of every mutation to end like
+/// this.
 const MUTATIONS: &str = "*Mutation";
 
-/// The most operations of one batch that are looked at.
+/// The largest number of operations that are read from one batch.
 const BATCH_MAX: usize = 100;
 
 /// The longest text that is hashed.
@@ -30,16 +36,17 @@ const TEXT_BYTES_MAX: usize = 1 << 20;
 
 const KEY_RULE: &str = "A mutation here has a name and the variables that identify it.";
 
-/// What may be set, with its defaults.
+/// The plugin's settings.
 #[derive(Debug, PartialEq)]
 struct GraphQl {
-    /// The variables that make the key, as pointers below `variables`: all of them. A mutation
-    /// that lacks a named one has no key here.
+    /// The variables that make up the key, as JSON pointers into the body. If empty, all variables do. A
+    /// mutation that lacks a listed variable has no key.
     variables: Vec<Part>,
-    /// Which documents are mutations where only their name, id or hash is sent.
+    /// The names, ids or hashes of the persisted documents that are mutations. Each may contain one `*`.
     mutations: Vec<String>,
-    /// Whether a mutation without a key is refused: no.
+    /// Whether a mutation without a key is refused. By default the route asks its next plugin.
     required: bool,
+    /// The settings `scope` and `retention_ms`.
     bounds: Bounds,
 }
 
@@ -62,12 +69,13 @@ impl GraphQl {
             }
         }
         config.finish()?;
-        let below = |pointer: &String| Part::JsonPointer(format!("/variables{pointer}"));
-        let variables = variables.iter().map(below).collect();
+        let in_variables = |pointer: &String| Part::JsonPointer(format!("/variables{pointer}"));
+        let variables = variables.iter().map(in_variables).collect();
         Ok(Self { variables, mutations, required, bounds })
     }
 
-    /// `digest` makes the hash of a text.
+    /// Decides about a request with one operation. `digest` returns the SHA-256 of a text in hexadecimal, and
+    /// `is_absent` says whether the request lacks a part. They are parameters so that tests need no gateway.
     fn decide(
         &self,
         asked: &Asked,
@@ -75,29 +83,36 @@ impl GraphQl {
         is_absent: impl Fn(&Part) -> bool,
     ) -> Decision {
         let intent = asked.intent(&self.mutations);
-        // Named variables identify a mutation, whatever else it is given.
+        // If the policy lists variables, they alone identify a mutation, and its inline values are ignored.
         let may_have_inline = matches!(intent, Intent::Mutation(_)) && self.variables.is_empty();
         let inline = may_have_inline.then(|| asked.inline()).flatten();
+        // The name that goes into the key. Without one, the request has no key.
         let name = match &intent {
             Intent::Read(why) => return Decision::Bypass((*why).into()),
             Intent::Nothing => None,
+            // A mutation with `@idempotent(key: "...")` needs no name.
             Intent::Mutation(None) if matches!(inline, Some(Inline::Keys(_))) => {
                 Some(String::new())
             }
             Intent::Mutation(name) => name.clone(),
+            // A persisted document: use the first of its name, id and hash that the request has.
             Intent::Listed | Intent::Unknown => {
                 [&asked.name, &asked.id, &asked.hash].into_iter().flatten().next().cloned()
             }
         };
         let Some(name) = name.filter(|_| !self.variables.iter().any(&is_absent)) else {
+            // The document may be a query, so `required` must not refuse it. The gateway recognises this reason
+            // by its first words.
             if intent == Intent::Unknown {
                 return Decision::Bypass("a persisted document without a key".into());
             }
             return self.without_key(KEY_RULE);
         };
         let tracking = match (&intent, &asked.text, &asked.hash) {
+            // The request has the document's text.
             (_, Some(text), hash) => {
                 let is_short = text.len() <= TEXT_BYTES_MAX;
+                // If the client sent no hash, compute the one that a retry without the text would have.
                 let hash = hash.clone().or_else(|| is_short.then(|| digest(text)));
                 let tracking = self.with_text(&name, asked, hash.as_deref());
                 match inline.zip(hash) {
@@ -109,22 +124,26 @@ impl GraphQl {
                     },
                 }
             }
+            // A name and a hash that the policy does not list: a query or a mutation.
             (Intent::Unknown, None, Some(hash)) => Tracking {
                 fingerprint: by_hash(hash),
                 attributes: persisted("unknown"),
                 ..tracking(KeySource::Derived(self.key_or_hash(&name, hash)))
             },
+            // The hash of a listed mutation, whose text may have inline values.
             (_, None, Some(hash)) if self.variables.is_empty() => Tracking {
                 fingerprint: by_hash(hash),
-                // The key is that of 0.2.0, but that release looks for another earlier record.
+                // Release 0.2.0 makes the same key, but looks for a different alternative after `or`.
                 attributes: [persisted("mutation"), vec![differs_from_0_2()]].concat(),
                 ..tracking(KeySource::Derived(self.key_or_hash(&name, hash)))
             },
+            // The hash of a listed mutation, where inline values do not count.
             (_, None, Some(hash)) => Tracking {
                 fingerprint: [by_hash(hash), vec![or()]].concat(),
                 attributes: persisted("mutation"),
                 ..tracking(KeySource::Derived(self.key_or_persisted(&name)))
             },
+            // A listed mutation with only a name or an id.
             (_, None, None) => Tracking {
                 attributes: persisted("mutation"),
                 ..tracking(KeySource::Derived(self.key(&name, "persisted")))
@@ -133,8 +152,11 @@ impl GraphQl {
         self.bounds.apply(Decision::Track(tracking), is_absent)
     }
 
-    /// A record is compared as the route says. One of a request without the text has its hash
-    /// only; where the client uses hashes at all, new records are made like that.
+    /// The key and fingerprint of a request that has the document's text, without regard to inline values.
+    ///
+    /// Its record may have either of two fingerprints: the route's, or `by_hash`, which a request without the
+    /// text can match too. Both are accepted. A new record gets `by_hash` if the client has sent a hash,
+    /// because its retry may then have only the hash.
     fn with_text(&self, name: &str, asked: &Asked, hash: Option<&str>) -> Tracking {
         let key = match asked.is_long {
             true => self.key_or_persisted(name),
@@ -148,8 +170,10 @@ impl GraphQl {
         Tracking { fingerprint, ..tracking(KeySource::Derived(key)) }
     }
 
-    fn key(&self, name: &str, how: &str) -> Vec<Part> {
-        let mut parts = vec![Part::Text("graphql".into()), Part::Text(how.into())];
+    /// The parts of a key: the mutation's name and its variables. `form` is `"document"` or `"persisted"`, and
+    /// keeps these two forms of key apart.
+    fn key(&self, name: &str, form: &str) -> Vec<Part> {
+        let mut parts = vec![Part::Text("graphql".into()), Part::Text(form.into())];
         parts.push(Part::Text(name.into()));
         match self.variables.is_empty() {
             true => parts.push(Part::JsonPointer("/variables".into())),
@@ -158,7 +182,8 @@ impl GraphQl {
         parts
     }
 
-    /// A hash does not show whether its text has inline values, so both records are looked for.
+    /// The key of a request that has only a hash. The hash does not show whether the text has inline values, so
+    /// the gateway also looks for the record that `inline_key` would have made.
     fn key_or_hash(&self, name: &str, hash: &str) -> Vec<Part> {
         match self.variables.is_empty() {
             true => [self.key(name, "document"), vec![or()], hash_key(name, hash)].concat(),
@@ -166,17 +191,19 @@ impl GraphQl {
         }
     }
 
-    /// Where no text was seen, the key was another one once.
+    /// The usual key, with the form `"persisted"` as its alternative. An earlier release used that form
+    /// whenever it did not see the text: for a hash alone, and for a text that was too long.
     fn key_or_persisted(&self, name: &str) -> Vec<Part> {
         [self.key(name, "document"), vec![or()], self.key(name, "persisted")].concat()
     }
 
-    /// Of a batch nothing is kept: its answer is that of all its operations.
+    /// A batch never gets a key, because its response covers all its operations. A batch of `BATCH_MAX` or more
+    /// operations is treated as if it had a mutation, because the rest of it was not read.
     fn decide_batch(&self, batch: &[Asked]) -> Decision {
-        let changes = |asked: &Asked| {
+        let is_mutation = |asked: &Asked| {
             matches!(asked.intent(&self.mutations), Intent::Mutation(_) | Intent::Listed)
         };
-        match batch.iter().any(changes) || batch.len() >= BATCH_MAX {
+        match batch.iter().any(is_mutation) || batch.len() >= BATCH_MAX {
             false => Decision::Bypass("a batch without a GraphQL mutation".into()),
             true => self.without_key("Send a mutation on its own, not in a batch."),
         }
@@ -190,8 +217,9 @@ impl GraphQl {
     }
 }
 
-/// The key of a mutation with inline values. If the client uses hashes, its retry may have nothing
-/// else, so the hash makes the key. Either kind of request also finds the record of the other.
+/// The key of a mutation with inline values. It has two forms: one from the values, and `hash_key`. If the
+/// client has sent a hash, its retry may have only the hash, so a new record gets `hash_key`. Either kind of
+/// request also finds a record under the other form.
 fn inline_key(
     name: &str,
     asked: &Asked,
@@ -199,55 +227,65 @@ fn inline_key(
     hash: &str,
     digest: impl Fn(&str) -> String,
 ) -> KeySource {
-    let (how, text, variables) = match inline {
+    let (form, text, variables) = match inline {
         Inline::Values(values) => ("values", values, "/variables"),
-        // No request has a value there. With a pointer in the key, the body is compared as JSON.
+        // The client's key replaces the variables. `query` is a string, so no request has a value at this
+        // pointer. It is here because a JSON pointer in the key makes the gateway compare the body as JSON, and
+        // not byte for byte.
         Inline::Keys(keys) => ("directive", keys, "/query/-"),
     };
-    let mut by_text: Vec<Part> =
-        ["graphql", how, name, &digest(text)].map(|text| Part::Text(text.into())).into();
-    by_text.push(Part::JsonPointer(variables.into()));
+    let mut by_inline_values: Vec<Part> =
+        ["graphql", form, name, &digest(text)].map(|text| Part::Text(text.into())).into();
+    by_inline_values.push(Part::JsonPointer(variables.into()));
     KeySource::Derived(match asked.hash {
-        Some(_) => [hash_key(name, hash), vec![or()], by_text].concat(),
-        None => [by_text, vec![or()], hash_key(name, hash)].concat(),
+        Some(_) => [hash_key(name, hash), vec![or()], by_inline_values].concat(),
+        None => [by_inline_values, vec![or()], hash_key(name, hash)].concat(),
     })
 }
 
+/// A key from the document's hash, its variables and its name.
 fn hash_key(name: &str, hash: &str) -> Vec<Part> {
     [by_hash(hash), vec![Part::Text("hash".into()), Part::Text(name.into())]].concat()
 }
 
-/// What is equal whether or not the text is there.
+/// The document's hash and the variables: what is equal whether or not a request includes the text.
 fn by_hash(hash: &str) -> Vec<Part> {
     let hash = Part::Text(hash.to_ascii_lowercase());
     vec![Part::Text("graphql".into()), hash, Part::JsonPointer("/variables".into())]
 }
 
-/// Tells the gateway to run this plugin's version of 0.2.0 too, and to use its records.
+/// An attribute which says that releases before 0.3.0 look for other records for this request. The gateway then
+/// also runs the plugin of release 0.2.0, and uses its records too.
 fn differs_from_0_2() -> (String, String) {
     ("key-since".into(), "0.3.0".into())
 }
 
-/// Tells the gateway to look whether the server knew the document.
-fn persisted(as_what: &str) -> Vec<(String, String)> {
-    vec![("persisted".into(), as_what.into())]
+/// An attribute that makes the gateway check whether the server knew the persisted document, so that an error
+/// such as `PersistedQueryNotFound` is not stored. `kind` is `"mutation"` or `"unknown"`.
+fn persisted(kind: &str) -> Vec<(String, String)> {
+    vec![("persisted".into(), kind.into())]
 }
 
-/// A server may read another operation in the body than this plugin would.
+/// The body is not JSON, or is ambiguous, so the server may read another operation from it than this plugin.
 struct InDoubt;
 
-/// The text at a pointer of the body, and whether it is too long to be given at once.
+/// The string at a JSON pointer in the body, or `None` if no string is there. The flag says whether the value
+/// was too large for `body::json`, so that the plugin had to parse the body itself.
 fn text(pointer: &str) -> Result<(Option<String>, bool), InDoubt> {
     match body::json(pointer) {
         Ok(json) => Ok((json.and_then(|json| serde_json::from_str(&json).ok()), false)),
         Err(body::BodyError::TooLarge) => match long_text(pointer) {
+            // `TooLarge` is also the error for a value without a canonical form, such as half a surrogate pair.
+            // If the gateway's strict parser fails too, a string may be there that only the server can read.
             None if body::json_sha256().is_err() => Err(InDoubt),
             text => Ok((text, true)),
         },
+        // For example, the body is not JSON, or it repeats the field.
         Err(_) => Err(InDoubt),
     }
 }
 
+/// Reads and parses the whole body, and returns the string at `pointer`.
 fn long_text(pointer: &str) -> Option<String> {
     let mut whole = Vec::new();
     loop {
@@ -261,26 +299,31 @@ fn long_text(pointer: &str) -> Option<String> {
     Some(json.pointer(pointer)?.as_str()?.to_owned())
 }
 
-/// The operation at this place of the body: the whole of it, or one of a batch.
+/// Reads the operation at the JSON pointer `place`: `""` for the whole body, or `/0`, `/1`, ... in a batch.
 fn asked_at(place: &str) -> Result<Asked, InDoubt> {
-    let short = |member: &str| text(&format!("{place}/{member}")).map(|(text, _)| text);
+    let string_field = |member: &str| text(&format!("{place}/{member}")).map(|(text, _)| text);
     let (text, is_long) = text(&format!("{place}/query"))?;
-    let mut ids = ["documentId", "doc_id", "id"].into_iter().map(short);
+    let mut ids = ["documentId", "doc_id", "id"].into_iter().map(string_field);
     let id = match text {
         Some(_) => None,
+        // The first of these fields that is present. An error in an earlier one ends the search.
         None => ids.find_map(Result::transpose).transpose()?,
     };
     // The specification for persisted documents writes the same hash as `sha256:…`.
-    let by_id = id.as_deref().and_then(|id| id.strip_prefix("sha256:")).map(Into::into);
-    let hash = short("extensions/persistedQuery/sha256Hash")?.or(by_id);
-    Ok(Asked { name: short("operationName")?, text, is_long, hash, id })
+    let hash_from_id = id.as_deref().and_then(|id| id.strip_prefix("sha256:")).map(Into::into);
+    let hash = string_field("extensions/persistedQuery/sha256Hash")?.or(hash_from_id);
+    Ok(Asked { name: string_field("operationName")?, text, is_long, hash, id })
 }
 
-/// The operations of a body that is a list.
+/// The first `BATCH_MAX` operations of a body that is a JSON array. Empty for any other body.
 fn batch() -> Result<Vec<Asked>, InDoubt> {
     let places = (0..BATCH_MAX).map(|index| format!("/{index}"));
     places
-        .take_while(|place| !body::json(place).is_ok_and(|it| it.is_none_or(|it| it == "null")))
+        // The batch ends at the first element that is absent or `null`. An error, such as `TooLarge`, does not
+        // end it.
+        .take_while(|place| {
+            !body::json(place).is_ok_and(|element| element.is_none_or(|json| json == "null"))
+        })
         .map(|place| asked_at(&place))
         .collect()
 }
@@ -296,6 +339,7 @@ impl Plugin for GraphQl {
 
     fn derive(&self) -> Result<Decision, String> {
         let Ok(asked) = asked_at("") else { return Ok(self.without_key(KEY_RULE)) };
+        // The body has no operation at its top level, so it may be a batch.
         if asked.intent(&self.mutations) == Intent::Nothing {
             let Ok(batch) = batch() else { return Ok(self.without_key(KEY_RULE)) };
             if !batch.is_empty() {
@@ -303,6 +347,7 @@ impl Plugin for GraphQl {
             }
         }
         let digest = |text: &str| tools::hex(&tools::sha256(text.as_bytes()));
+        // If all listed variables are empty strings, treat them as absent.
         let is_empty = EmptyValues::default().leave_no_key(&self.variables);
         Ok(self.decide(&asked, digest, |part| is_empty || words::is_absent(part)))
     }

@@ -1,9 +1,9 @@
-//! `builtin:grpc`: the key from a field of the request message or from metadata, for gRPC, gRPC-Web
-//! and Connect.
+//! `builtin:grpc`: takes the key from a field of the request message or from metadata, for gRPC, gRPC-Web and
+//! Connect.
 //!
-//! The gateway removes envelope and compression, and handles statuses and refusals. This plugin
-//! reads the message. If it cannot look into a message that may have a key, it refuses the call:
-//! "no key" could forward it unprotected.
+//! The gateway removes the message's framing and compression, and handles statuses and refusals. This plugin
+//! reads the message. If it cannot parse a message that may contain a key, it refuses the call, because
+//! reporting "no key" could let the gateway forward the call unprotected.
 
 mod settings;
 mod wire;
@@ -16,15 +16,16 @@ use oncegate_plugin_sdk::{
 use settings::Settings;
 use wire::{Message, WireError};
 
-/// The gateway accepts no longer key.
+/// The longest key that the gateway accepts.
 const KEY_BYTES_MAX: usize = 255;
 
-/// The most that one call to the gateway can carry. Fingerprints depend on it.
+/// The most bytes that one call of `tools::sha256` can pass to the gateway. Changing this value changes the
+/// fingerprints of large messages.
 const HASHED_BYTES_MAX: usize = 2 << 20;
 
 struct Grpc(Settings);
 
-/// The key in a message, and what stands for the message in the fingerprint.
+/// The key in a message, if it has one, and the part that represents the message in the fingerprint.
 type Content = (Option<String>, Part);
 
 /// The code and the detail of a refusal.
@@ -47,6 +48,7 @@ impl Plugin for Grpc {
             Some(key) => key.decide(&request::header_values(&key.header)),
             None => Decision::Pass,
         };
+        // Only the header can have a key, and it has no valid one. So the message need not be read.
         if settings.field.is_none() && !matches!(by_header, Decision::Track(_)) {
             return Ok(self.or_missing(by_header));
         }
@@ -55,9 +57,10 @@ impl Plugin for Grpc {
             Ok(content) => content,
             Err((code, detail)) => return Ok(bad_request(code, detail)),
         };
+        // A key in the message takes precedence over the header.
         let mut decision = key.map_or(by_header, |key| track(KeySource::Client(key)));
         if let Decision::Track(tracking) = &mut decision {
-            // The stored answer is in the first call's framing and codec, so a retry needs the same.
+            // The stored response has the first call's protocol and codec, so a retry must use the same ones.
             tracking.fingerprint = vec![Part::Path, Part::Text(family), Part::Text(codec), message];
         }
         Ok(settings.bounds.apply(self.or_missing(decision), words::is_absent))
@@ -67,6 +70,7 @@ impl Plugin for Grpc {
 export!(Grpc);
 
 impl Grpc {
+    /// Turns "no key" into a refusal if the setting `required` is on.
     fn or_missing(&self, decision: Decision) -> Decision {
         match decision == Decision::Pass && self.0.required {
             true => bad_request("key-missing", format!("Send a key in {}.", self.0.asked())),
@@ -74,9 +78,12 @@ impl Grpc {
         }
     }
 
+    /// Reads the request message. `has_header` says whether the key header was sent. If so, a message in which
+    /// the plugin cannot look for a key is accepted, and only compared.
     fn content(&self, codec: &str, has_header: bool) -> Result<Content, Refused> {
         let Ok(size) = body::size() else {
-            // A call with several messages, which the route buffers, counts as it was sent.
+            // The body is not exactly one readable message; for example, the route has buffered a call with
+            // several. With a key header, such a body is compared as it was sent.
             let rule = "The call must have exactly one complete message, in a known compression.";
             return has_header
                 .then_some((None, Part::BodyBytes))
@@ -113,7 +120,8 @@ impl Grpc {
     }
 }
 
-/// The SHA-256 of a message, or of each piece of a large one.
+/// The SHA-256 of a message. A message that is too large for one call is hashed in pieces, whose digests are
+/// concatenated.
 fn digest(message: &[u8]) -> Vec<u8> {
     match message.len() <= HASHED_BYTES_MAX {
         true => tools::sha256(message),
@@ -121,21 +129,24 @@ fn digest(message: &[u8]) -> Vec<u8> {
     }
 }
 
-/// The protocol and the codec of a `Content-Type`: `grpc-web` and `proto`.
+/// Splits a `Content-Type` into protocol and codec: `application/grpc-web+proto` gives `grpc-web` and `proto`.
 fn media_type(content_type: &str) -> (String, String) {
     let essence = content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
     let subtype = essence.strip_prefix("application/").unwrap_or(&essence);
     let (family, codec) = match subtype.split_once('+') {
         Some(both) => both,
+        // Without a suffix, gRPC and gRPC-Web use protobuf.
         None if subtype.starts_with("grpc") => (subtype, "proto"),
+        // A unary Connect call has only the codec, as in `application/json`.
         None => ("unary", subtype),
     };
     let codec = if ["protobuf", "x-protobuf"].contains(&codec) { "proto" } else { codec };
     (family.into(), codec.into())
 }
 
-/// An empty field is no key, because proto3 does not tell it from an absent one. Bytes that are not
-/// printable ASCII, such as a binary UUID, are written in hexadecimal.
+/// Converts the bytes of the key's field to a key. An empty field means "no key", because proto3 cannot
+/// distinguish it from an absent one. A value that is not printable ASCII, such as a binary UUID, is written in
+/// hexadecimal.
 fn key_text(bytes: &[u8]) -> Result<Option<String>, Refused> {
     if bytes.len() > KEY_BYTES_MAX {
         return Err(KEY_INVALID);
@@ -151,20 +162,25 @@ fn key_text(bytes: &[u8]) -> Result<Option<String>, Refused> {
     }
 }
 
-/// Protobuf's JSON mapping accepts each name as in the `.proto` file and in lowerCamelCase.
+/// Finds the key in a JSON message. `names` is the path to its field. Protobuf's JSON mapping accepts each name
+/// both as in the `.proto` file and in lowerCamelCase.
 fn json_key(names: &[String]) -> Result<Option<String>, Refused> {
     const MALFORMED: Refused =
         ("malformed-message", "The message must be valid JSON that has each field once.");
-    // After this, `TooLarge` can only mean a large value, and not deep nesting.
+    // The hash is not needed: this call makes the gateway parse the whole message strictly. After it,
+    // `TooLarge` can only mean a large value, and not deep nesting.
     body::json_sha256().map_err(|_| MALFORMED)?;
     let mut pointer = String::new();
     for name in names {
+        // Try both spellings, which may be equal, and keep those that exist. An error such as `TooLarge` means
+        // that the field exists.
         let mut found = vec![format!("{pointer}/{name}"), format!("{pointer}/{}", camel(name))];
         found.dedup();
         found.retain(|pointer| body::json(pointer) != Ok(None));
         match (found.pop(), found.is_empty()) {
             (None, _) => return Ok(None),
             (Some(only), true) => pointer = only,
+            // The message has the field in both spellings.
             (Some(_), false) => return Err(MALFORMED),
         }
     }
@@ -176,6 +192,7 @@ fn json_key(names: &[String]) -> Result<Option<String>, Refused> {
     }
 }
 
+/// Converts `request_id` to `requestId`.
 fn camel(name: &str) -> String {
     let mut words = name.split('_');
     let mut camel = words.next().unwrap_or_default().to_owned();

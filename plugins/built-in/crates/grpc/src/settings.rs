@@ -1,4 +1,6 @@
-//! The configuration: where the key is, and which fields the fingerprint treats specially.
+//! The configuration of `builtin:grpc`: where the key is, and which fields the fingerprint treats specially.
+//!
+//! A *path* is a list of protobuf field numbers: `[1, 3]` is field 3 of the message in field 1.
 
 use oncegate_client_key::{ClientKey, Syntax};
 use oncegate_plugin_sdk::{Bounds, Config, Problem};
@@ -14,19 +16,24 @@ const NOT_A_PATH: &str =
 
 #[derive(Debug)]
 pub(crate) struct Settings {
-    /// The numbers that lead to the key's field.
+    /// The path of the field that has the key.
     pub(crate) field: Option<Vec<u32>>,
-    /// The names that lead to it, for the JSON codec.
+    /// The same path as field names, for the JSON codec.
     pub(crate) json_field: Option<Vec<String>>,
+    /// The metadata entry that has the key.
     pub(crate) header: Option<ClientKey>,
+    /// The settings `field`, `ignore` and `unordered`, merged into one tree for the reader of messages.
     pub(crate) rules: Rules,
+    /// Whether a call without a key is refused. Otherwise the route asks its next plugin.
     pub(crate) required: bool,
+    /// The settings `scope` and `retention_ms`.
     pub(crate) bounds: Bounds,
 }
 
 impl Settings {
     pub(crate) fn read(text: &str) -> Result<Self, Vec<Problem>> {
-        // `Config` has no accessor for paths, so they are taken out before it reads the rest.
+        // `Config` has no accessor for paths, so they are taken out before it reads the rest. This first call
+        // only reports a configuration that is not a JSON object.
         Config::read(text)?;
         let mut fields = match serde_json::from_str(text) {
             Ok(Value::Object(fields)) => fields,
@@ -35,7 +42,8 @@ impl Settings {
         let paths = ["field", "ignore", "unordered"].map(|name| (name, fields.remove(name)));
         let mut config = Config::read(&Value::Object(fields).to_string())?;
         let [field, ignore, unordered] = paths.map(|(name, value)| {
-            // Makes the name known, for the message about an unknown field.
+            // The field was removed, so this reads nothing. It only adds the name to the known fields that the
+            // message about an unknown field lists.
             config.text(name);
             value
         });
@@ -43,8 +51,8 @@ impl Settings {
         if field.is_none() && header.is_none() {
             config.problem("", "needs `field`, `header` or both, to say where the key is");
         }
-        let is_name = |name: &str, others: &[u8]| {
-            let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || others.contains(&byte);
+        let is_name = |name: &str, punctuation: &[u8]| {
+            let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || punctuation.contains(&byte);
             !name.is_empty() && name.bytes().all(is_allowed)
         };
         if header.as_deref().is_some_and(|name| !is_name(name, b"-_.")) {
@@ -85,7 +93,7 @@ impl Settings {
         config.finish().map(|()| settings)
     }
 
-    /// What a client has to send.
+    /// What a client has to send, as a phrase for error messages.
     pub(crate) fn asked(&self) -> String {
         let field = self.field.as_ref().map(|path| {
             let numbers = path.iter().map(u32::to_string).collect::<Vec<_>>().join(".");
@@ -97,6 +105,8 @@ impl Settings {
     }
 }
 
+/// Parses a path, which is one field number or a list of them. An error is recorded in `config`, under the JSON
+/// pointer `at`.
 fn path(value: &Value, at: &str, config: &mut Config) -> Option<Vec<u32>> {
     let steps = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
     let number = |step: &Value| {
@@ -116,8 +126,8 @@ fn list_of_paths(value: Option<Value>, at: &str, config: &mut Config) -> Vec<Vec
         config.problem(at, "must be a list of fields, such as [5, [1, 2]]");
         return Vec::new();
     };
-    let each = |(index, item)| path(item, &format!("{at}/{index}"), config);
-    items.iter().enumerate().filter_map(each).collect()
+    let read_path = |(index, item)| path(item, &format!("{at}/{index}"), config);
+    items.iter().enumerate().filter_map(read_path).collect()
 }
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
-//! Reads a protobuf message without its schema: finds the key, and writes a canonical form.
+//! Reads a protobuf message without its schema. It finds the key, and writes a *canonical form* for the
+//! fingerprint, in which the order of the fields no longer matters.
 //!
-//! The wire format does not tell a nested message from a string. So only the fields on a configured
-//! path are opened; every other value counts byte for byte. Guessing could make two different
+//! The wire format does not distinguish a nested message from a string. So only the fields on a configured path
+//! are parsed as messages, and every other value is compared byte for byte. Guessing could make two different
 //! strings equal.
 
 use std::ops::Range;
@@ -9,10 +10,10 @@ use std::ops::Range;
 /// The largest field number of protobuf.
 pub(crate) const FIELD_NUMBER_MAX: u32 = (1 << 29) - 1;
 
-/// The most pieces of one message that are sorted. Adjacent occurrences of a field are one piece;
-/// each entry of an unordered field is its own.
+/// The largest number of pieces (see `Piece`) that are sorted for one message.
 const PIECES_MAX: usize = 100_000;
 
+// The wire types of protobuf.
 const VARINT: u8 = 0;
 const FIXED_64: u8 = 1;
 const LENGTH_DELIMITED: u8 = 2;
@@ -26,6 +27,8 @@ pub(crate) struct Rules {
     pub(crate) is_key: bool,
     pub(crate) is_ignored: bool,
     pub(crate) is_unordered: bool,
+    /// The rules for the fields inside this one, by field number. If there are any, the field is parsed as a
+    /// message.
     pub(crate) fields: Vec<(u32, Rules)>,
 }
 
@@ -40,16 +43,20 @@ pub(crate) enum WireError {
 /// A message that was read.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Message<'a> {
-    /// The last occurrence of the key's field, as a protobuf parser takes it.
+    /// The value of the key's field. If the field occurs several times, the last one wins, as in protobuf
+    /// parsers.
     pub(crate) key: Option<&'a [u8]>,
-    /// The fields in the order of their numbers, without the ignored ones.
+    /// The fields in the order of their numbers, without the ignored ones. The key's field comes last in its
+    /// message.
     pub(crate) canonical: Vec<u8>,
 }
 
-/// A range of the canonical form that is sorted as a whole.
+/// A range of the canonical form that is moved as a whole when the fields are sorted. Adjacent occurrences of a
+/// field are one piece, but each entry of an unordered field is a piece of its own.
 struct Piece {
-    /// The field number, and below it the piece's offset. In an unordered field, a hash of its
-    /// bytes takes the place of the offset.
+    /// The sort key. The upper 32 bits are the field number. The lower 32 bits are the piece's offset, so that
+    /// the entries of a repeated field keep their order. In an unordered field they are a hash of the piece's
+    /// bytes, so that the order in which the entries were sent does not matter.
     order: u64,
     range: Range<usize>,
 }
@@ -75,8 +82,11 @@ impl<'a> Message<'a> {
         Ok(message)
     }
 
-    /// Appends one message. The recursion is as deep as the longest configured path. All levels
-    /// share `pieces`, because a guest's allocator does not reuse freed memory.
+    /// Appends the canonical form of the message in `rest`: it copies the fields as they come, and then sorts
+    /// them.
+    ///
+    /// The recursion is as deep as the longest configured path. All levels share `pieces` as a stack, because
+    /// the plugin's allocator does not reuse freed memory.
     fn append(
         &mut self,
         mut rest: &'a [u8],
@@ -89,8 +99,9 @@ impl<'a> Message<'a> {
             let before = rest;
             let field = Field::read(&mut rest).ok_or(WireError::Malformed)?;
             let rule = rules.fields.iter().find(|(number, _)| *number == field.number);
-            let from = self.canonical.len();
+            let field_start = self.canonical.len();
             match rule.map(|(_, rule)| rule) {
+                // Only the last occurrence counts, so the key's field is appended after the loop.
                 Some(rule) if rule.is_key => {
                     self.key = Some(field.content.ok_or(WireError::KeyType)?);
                     key_field = Some(field.whole);
@@ -101,23 +112,31 @@ impl<'a> Message<'a> {
                 }
                 Some(_) => self.canonical.extend_from_slice(field.whole),
                 None => {
+                    // No rule applies, so copy this occurrence and those that directly follow it in one step.
                     skip_occurrences(field.number, &mut rest);
                     self.canonical.extend_from_slice(&before[..before.len() - rest.len()]);
                 }
             }
             if rule.is_some_and(|(_, rule)| rule.is_ignored) {
-                self.canonical.truncate(from);
+                // Remove what was just appended.
+                self.canonical.truncate(field_start);
                 continue;
             }
             let is_unordered = rule.is_some_and(|(_, rule)| rule.is_unordered);
-            let (number, range) = (u64::from(field.number), from..self.canonical.len());
+            let (number, range) = (u64::from(field.number), field_start..self.canonical.len());
             match pieces[first_piece..].last_mut() {
+                // The same field as in the previous piece: extend that piece.
                 Some(last) if last.order >> 32 == number && !is_unordered => {
                     last.range.end = range.end;
                 }
                 _ => {
-                    let low = if is_unordered { fnv(&self.canonical[from..]) } else { from as u32 };
-                    pieces.push(Piece { order: number << 32 | u64::from(low), range });
+                    let order_within_field = if is_unordered {
+                        fnv(&self.canonical[field_start..])
+                    } else {
+                        field_start as u32
+                    };
+                    pieces
+                        .push(Piece { order: number << 32 | u64::from(order_within_field), range });
                 }
             }
             if pieces.len() - first_piece > PIECES_MAX {
@@ -130,7 +149,11 @@ impl<'a> Message<'a> {
         Ok(())
     }
 
-    /// Occurrences are not merged: the field may be repeated, and then they are separate messages.
+    /// Appends a field that is parsed as a nested message: a zero byte, the field number, a length, and the
+    /// message's canonical form.
+    ///
+    /// Several occurrences are not merged, because the field may be repeated, and then they are separate
+    /// messages.
     fn append_nested(
         &mut self,
         field: &Field<'a>,
@@ -138,10 +161,11 @@ impl<'a> Message<'a> {
         pieces: &mut Vec<Piece>,
     ) -> Result<(), WireError> {
         let content = field.content.ok_or(WireError::Malformed)?;
-        // No real field begins with a zero byte.
+        // No real field begins with a zero byte, so this cannot be mistaken for a field that was copied.
         self.canonical.push(0);
         self.canonical.extend(field.number.to_be_bytes());
         let length_at = self.canonical.len();
+        // A placeholder for the length, which includes these four bytes.
         self.canonical.extend([0; 4]);
         self.append(content, rules, pieces)?;
         let length = u32::try_from(self.canonical.len() - length_at);
@@ -154,12 +178,15 @@ impl<'a> Message<'a> {
     fn sort(&mut self, pieces: &mut [Piece], start: usize) {
         let bytes = &mut self.canonical;
         pieces.sort_unstable_by_key(|piece| piece.order);
+        // Entries of an unordered field whose hashes collide are ordered by their bytes.
         for same_hash in pieces.chunk_by_mut(|one, other| one.order == other.order) {
             same_hash.sort_unstable_by_key(|piece| &bytes[piece.range.clone()]);
         }
+        // Nothing has to move if the fields were sent in the sorted order.
         if pieces.is_sorted_by_key(|piece| piece.range.start) {
             return;
         }
+        // Append the pieces in their new order, and then remove the unsorted originals.
         let end = bytes.len();
         for piece in pieces {
             bytes.extend_from_within(piece.range.clone());
@@ -168,6 +195,7 @@ impl<'a> Message<'a> {
     }
 }
 
+/// One occurrence of a field, as it was sent.
 struct Field<'a> {
     number: u32,
     /// Tag and value.
@@ -177,13 +205,15 @@ struct Field<'a> {
 }
 
 impl<'a> Field<'a> {
-    /// Takes the next field from `rest`. A group is one field with all that is in it.
+    /// Takes the next field from `rest`. Returns `None` if it is malformed. A *group*, protobuf's old form of a
+    /// nested message, counts as one field with everything up to its end tag.
     fn read(rest: &mut &'a [u8]) -> Option<Self> {
         let before = *rest;
         let (number, mut kind) = tag(rest)?;
         let is_delimited = kind == LENGTH_DELIMITED;
         let mut open_groups = 0_usize;
         loop {
+            // The number of bytes that are still to be skipped. `varint` consumes its bytes itself.
             let length = match kind {
                 VARINT => varint(rest).map(|_| 0)?,
                 FIXED_64 => 8,
@@ -217,12 +247,15 @@ fn skip_occurrences(number: u32, rest: &mut &[u8]) {
     }
 }
 
-/// The number and the wire type of a field.
+/// Takes a tag from `rest`, and returns its field number and its wire type (the lowest three bits). The field
+/// number 0 is invalid.
 fn tag(rest: &mut &[u8]) -> Option<(u32, u8)> {
     let tag = u32::try_from(varint(rest)?).ok()?;
     (tag >> 3 != 0).then_some((tag >> 3, (tag & 7) as u8))
 }
 
+/// Takes a variable-length integer from `rest`. Each byte has seven bits of it, the lowest first, and the top
+/// bit says that another byte follows.
 fn varint(rest: &mut &[u8]) -> Option<u64> {
     let (mut value, mut shift) = (0, 0);
     while shift < u64::BITS {
@@ -236,6 +269,7 @@ fn varint(rest: &mut &[u8]) -> Option<u64> {
     None
 }
 
+/// The 32-bit hash FNV-1a. It only orders pieces, so a collision does no harm.
 fn fnv(bytes: &[u8]) -> u32 {
     bytes.iter().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193))
 }

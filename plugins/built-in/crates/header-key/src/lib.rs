@@ -1,4 +1,4 @@
-//! The plain case: the key is what the client sent in its `Idempotency-Key` header.
+//! `builtin:header-key`: the key is the value of a header, by default `Idempotency-Key`.
 
 use oncegate_client_key::{ClientKey, Syntax};
 use oncegate_plugin_sdk::{
@@ -8,12 +8,13 @@ use oncegate_plugin_sdk::{
 
 struct HeaderKey {
     key: ClientKey,
+    /// The settings `scope` and `retention_ms`.
     bounds: Bounds,
-    /// Each of these narrows the scope of a request that has it.
+    /// Parts that divide the scope further if the request has them. A request may lack them.
     optional_scope: Vec<Part>,
-    /// What must be equal when the key comes again. Empty: as the route says.
+    /// The parts that must be equal when the key is used again. If empty, the route's fingerprint applies.
     fingerprint: Vec<Part>,
-    /// Whether a value that is no key by its syntax is taken as it is.
+    /// Whether printable text that the usual syntax refuses, such as `payout 13:00`, is accepted unchanged.
     any_text: bool,
 }
 
@@ -35,6 +36,8 @@ impl Plugin for HeaderKey {
         let manifest =
             words::needed(manifest, plugin.optional_scope.iter().chain(&plugin.fingerprint));
         let mut manifest = plugin.bounds.needed(manifest).asks_for(plugin.key.asked());
+        // With these settings the decision is just the header's value. So the gateway may read ordinary keys
+        // itself, without calling the plugin.
         if plugin.key.takes_plain_keys()
             && plugin.bounds == Bounds::default()
             && plugin.optional_scope.is_empty()
@@ -65,7 +68,8 @@ impl Plugin for HeaderKey {
 
 export!(HeaderKey);
 
-/// The only line, if the gateway can take it as a key. `""` is a key that its client forgot to set.
+/// The header's value, if there is exactly one line of 1 to `max_bytes` printable ASCII characters. `""` is not
+/// accepted, because it comes from a client that forgot to set its key.
 fn printable_text(lines: &[Vec<u8>], max_bytes: usize) -> Option<&str> {
     let [line] = lines else { return None };
     let text = std::str::from_utf8(line.trim_ascii()).ok()?;

@@ -1,8 +1,8 @@
-//! A key from named fields of a JSON body, for clients that send one there.
+//! `builtin:json-fields`: makes the key from fields of a JSON body.
 //!
-//! The fields are named by JSON pointers (RFC 6901) and compared in canonical form, so `1` and `1.0`
-//! are one value, and neither white space nor the order of members counts. The body itself never
-//! comes in here.
+//! The fields are given as JSON pointers (RFC 6901) and compared in canonical form. So `1` and `1.0` are equal,
+//! and neither white space nor the order of fields matters. The gateway parses the body and hashes the values,
+//! so the plugin never copies the whole body.
 
 use oncegate_plugin_sdk::words::{self, NOT_A_POINTER, is_pointer};
 use oncegate_plugin_sdk::{
@@ -10,16 +10,18 @@ use oncegate_plugin_sdk::{
     export, manifest, track,
 };
 
-/// What may be set, with its defaults.
+/// The plugin's settings.
 #[derive(Debug, PartialEq)]
 struct JsonFields {
-    /// Without one of these there is no key; at least one.
+    /// The required fields, at least one. A request that lacks any of them has no key.
     fields: Vec<Part>,
-    /// These count too where they are; "not there" is a value of its own.
+    /// Further fields of the key, which a request may lack. "Missing" then counts as the field's value.
     optional: Vec<Part>,
-    /// Whether a request without a key is refused: no, it has no key here.
+    /// Whether a request without a key is refused. By default the route asks its next plugin.
     required: bool,
+    /// The setting `empty_is_missing`.
     empty: EmptyValues,
+    /// The settings `scope` and `retention_ms`.
     bounds: Bounds,
 }
 
@@ -45,7 +47,7 @@ impl JsonFields {
         Ok(Self { fields, optional, required, empty, bounds })
     }
 
-    /// The decision, given which parts the request lacks.
+    /// Decides about the current request. `is_absent` says whether it lacks a part.
     fn decide(&self, is_absent: impl Fn(&Part) -> bool) -> Decision {
         if !self.fields.iter().any(&is_absent) {
             let parts = self.fields.iter().chain(&self.optional).cloned().collect();
@@ -63,6 +65,7 @@ impl JsonFields {
     }
 }
 
+/// Reads the setting `name` as a list of JSON pointers, and records any errors in `config`.
 fn pointers(config: &mut Config, name: &'static str) -> Vec<Part> {
     let texts = config.texts(name).unwrap_or_default();
     for (index, text) in texts.iter().enumerate() {

@@ -1,9 +1,9 @@
-//! The key that the client sent, in the scope of whom the gateway authenticated.
+//! `builtin:jwt-subject`: reads the key from a header, and gives each authenticated caller separate keys.
 //!
-//! For routes whose callers refresh their tokens: a token is another one after an hour, its subject
-//! is not. The subject comes from the gateway, which has checked the token. This plugin never looks
-//! at one: what a token says of itself is worth nothing before that. Where nobody was authenticated
-//! the request is refused, or all such callers would share their keys.
+//! It is for routes whose callers refresh their tokens: the token changes, but its subject stays the same. The
+//! subject (the *principal*) comes from the gateway, which has verified the token. This plugin never reads a
+//! token, because the claims of an unverified token cannot be trusted. A request with a key but without an
+//! authenticated caller is refused, because all such callers would share their keys.
 
 use oncegate_client_key::ClientKey;
 use oncegate_plugin_sdk::{
@@ -13,11 +13,13 @@ use oncegate_plugin_sdk::{
 
 struct JwtSubject {
     key: ClientKey,
+    /// The settings `scope` and `retention_ms`.
     bounds: Bounds,
 }
 
 impl JwtSubject {
-    /// The decision about the client's key, given who it is.
+    /// Adds the caller to the scope, if `decision` has a key. `is_absent` says whether the request lacks a
+    /// part.
     fn decide(&self, decision: Decision, is_absent: impl Fn(&Part) -> bool) -> Decision {
         let Decision::Track(mut tracking) = decision else { return decision };
         if is_absent(&Part::Principal) {

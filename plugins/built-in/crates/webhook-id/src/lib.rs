@@ -1,8 +1,8 @@
-//! The sender's own id of a webhook message is the key.
+//! `builtin:webhook-id`: the key is the id that the sender of a webhook gives to its message.
 //!
-//! Senders deliver again until they get a success. The id stays; the time and the signature, which
-//! are headers, are new with every delivery, and so are never part of the fingerprint here. Whether
-//! a signature is right is not this plugin's business: whoever receives the message checks it.
+//! Senders deliver a message again until they get a success. The id stays the same. The timestamp and signature
+//! headers change with every delivery, so they are never part of the fingerprint. This plugin does not verify
+//! signatures: the upstream does that, or the gateway if the policy has `verify`.
 
 mod sender;
 
@@ -13,17 +13,17 @@ use oncegate_plugin_sdk::{
 };
 use sender::{Id, SENDERS, Sender};
 
-/// The gateway accepts no longer keys from anyone.
+/// The longest key that the gateway accepts from any plugin.
 const KEY_BYTES_MAX: usize = 255;
 
-/// What may be set, with its defaults.
+/// The plugin's settings.
 #[derive(Debug, PartialEq)]
 struct WebhookId {
-    /// Who sends: `style`, which has no default.
+    /// The sender that the setting `style` selects. That setting has no default.
     sender: &'static Sender,
-    /// Whether a message without an id is refused: yes. No sender leaves it out.
+    /// Whether a message without an id is refused. The default is `true`, because every sender includes the id.
     required: bool,
-    /// Senders try for days.
+    /// The settings `scope` and `retention_ms`. Senders retry for days, so the retention should be that long.
     bounds: Bounds,
 }
 
@@ -39,6 +39,7 @@ impl WebhookId {
             config.problem("/style", &format!("must be one of: {}", known.join(", ")));
         }
         config.finish()?;
+        // The fallback is never used: without a sender, `finish` has returned an error.
         Ok(Self { sender: sender.unwrap_or(&SENDERS[0]), required, bounds })
     }
 
@@ -54,7 +55,7 @@ impl WebhookId {
         }
     }
 
-    /// The decision for the lines of the header that has the id.
+    /// The decision for a sender that puts the id in the header `name`. `lines` are all lines of that header.
     fn by_header(&self, name: &str, lines: &[Vec<u8>]) -> Decision {
         match lines {
             [] => self.missing(),
@@ -69,7 +70,7 @@ impl WebhookId {
         }
     }
 
-    /// The same for an id in the body.
+    /// The decision for a sender that puts the id at `pointer` in the JSON body.
     fn by_member(&self, pointer: &str, is_absent: impl Fn(&Part) -> bool) -> Decision {
         let id = Part::JsonPointer(pointer.into());
         match is_absent(&id) {
@@ -78,7 +79,9 @@ impl WebhookId {
         }
     }
 
-    /// Adds whose key it is: what the policy says, and the endpoint that the message was sent to.
+    /// Adds the retention and the scope to a decision that has a key. The scope consists of the setting `scope`
+    /// and, for most senders, the endpoint that the message was sent to. `authority` is the request's host and
+    /// port.
     fn scoped(
         &self,
         decision: Decision,
@@ -92,15 +95,19 @@ impl WebhookId {
     }
 }
 
-/// Only what the gateway takes as a client's key.
+/// The id in a header line, if the gateway accepts it as a client's key: 1 to 255 printable ASCII characters.
 fn id(line: &[u8]) -> Option<String> {
     let id = str::from_utf8(line).ok()?.trim_matches([' ', '\t']);
     let fits = (1..=KEY_BYTES_MAX).contains(&id.len());
     (fits && id.bytes().all(|byte| byte.is_ascii_graphic() || byte == b' ')).then(|| id.into())
 }
 
-/// Only Slack's events have an id. Returns the reason to forward another message of this `type`,
-/// such as `app_rate_limited`. Unless an id is `required`, the next plugin may find a key for it.
+/// Of Slack's messages, only events have an id. For another message, such as `app_rate_limited`, this returns
+/// the reason to forward it without protection. `kind` is the body's field `type` as JSON text, with its
+/// quotes.
+///
+/// A URL verification is always forwarded. The others are forwarded only if an id is `required`, where they
+/// would otherwise be refused. Without that setting, the route's next plugin may find a key for them.
 fn slack_notice(kind: &str, required: bool) -> Option<&'static str> {
     match kind {
         r#""url_verification""# => Some("Slack verifies the URL"),
@@ -109,14 +116,14 @@ fn slack_notice(kind: &str, required: bool) -> Option<&'static str> {
     }
 }
 
-/// Slack sends commands and interactions as forms, often to the address of the events. It never
-/// sends them again.
+/// Whether the body is a URL-encoded form. Slack sends commands and interactions as forms, often to the same
+/// URL as its events, and never retries them.
 fn is_form(content_type: &str) -> bool {
     let essence = content_type.split(';').next().unwrap_or_default();
     essence.trim().eq_ignore_ascii_case("application/x-www-form-urlencoded")
 }
 
-/// An empty id would be the id of every message.
+/// An empty id counts as missing, because all messages with an empty id would share one key.
 fn is_absent_or_empty(id: &Part) -> bool {
     words::is_absent(id) || EmptyValues::default().leave_no_key(std::slice::from_ref(id))
 }
@@ -130,12 +137,15 @@ impl Plugin for WebhookId {
     }
 
     fn derive(&self) -> Result<Decision, String> {
+        // Whether releases before 0.4.0 gave this request another key or scope, or none.
         let mut is_new_in_0_4 = false;
         let decision = match self.sender.id {
             Id::Header(names) => {
                 let lines = names.iter().map(|name| (*name, request::header_values(name)));
                 let mut sent = lines.filter(|(_, lines)| !lines.is_empty());
+                // If none of the headers was sent, `lines` is empty, and the id counts as missing.
                 let (name, lines) = sent.next().unwrap_or_default();
+                // Earlier releases read only Shopify's headers that begin with `X-`.
                 is_new_in_0_4 = name.starts_with("shopify-");
                 self.by_header(name, &lines)
             }
@@ -144,6 +154,7 @@ impl Plugin for WebhookId {
         if !matches!(decision, Decision::Track(_)) && self.sender.style == "slack" {
             let reason = match body::json("/type") {
                 Ok(kind) => kind.and_then(|kind| slack_notice(&kind, self.required)),
+                // The body has no readable `type`, usually because it is not JSON.
                 Err(_) => (self.required
                     && body::content_type().is_some_and(|kind| is_form(&kind)))
                 .then_some("a command or interaction of Slack"),
@@ -154,13 +165,15 @@ impl Plugin for WebhookId {
         }
         let mut decision = self.scoped(decision, &request::authority(), words::is_absent);
         let Decision::Track(tracking) = &mut decision else { return Ok(decision) };
+        // If several messages can share one id, the topic and the body tell them apart; see `Sender::topics`.
         let mut topics = self.sender.topics().iter().map(|name| Part::Header((*name).into()));
         if let Some(topic) = topics.find(|topic| !words::is_absent(topic)) {
             tracking.scope.extend([topic, Part::BodyBytes]);
             is_new_in_0_4 = true;
         }
         if is_new_in_0_4 {
-            // The gateway then also holds the records that earlier releases use.
+            // The gateway then also reserves the records that earlier releases use for this request, so that a
+            // gateway of such a release does not run it again.
             tracking.attributes.push(("key-since".into(), "0.4.0".into()));
         }
         Ok(decision)

@@ -1,4 +1,4 @@
-//! Who sends webhooks, where the id of a message stands, and what is the same in every delivery.
+//! The table of webhook senders: where each puts the id of a message, and what is equal in all its deliveries.
 
 use oncegate_plugin_sdk::{Part, or};
 
@@ -8,15 +8,15 @@ pub(crate) struct Sender {
     /// Its name in the configuration.
     pub(crate) style: &'static str,
     pub(crate) id: Id,
-    /// Two endpoints that one event is sent to may get one id. Then the endpoint says whose key it
-    /// is.
+    /// A sender may use the same id when it sends one event to two endpoints. Each must get the event, so the
+    /// endpoint is then part of the key's scope.
     pub(crate) endpoints: Endpoints,
 }
 
-/// Where the id stands.
+/// Where the sender puts the id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Id {
-    /// In the first of these headers that is there.
+    /// In the first of these headers that the request has.
     Header(&'static [&'static str]),
     /// In the JSON body, at this pointer.
     Member(&'static str),
@@ -25,7 +25,7 @@ pub(crate) enum Id {
 /// Whether deliveries to two endpoints are told apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Endpoints {
-    /// Their ids differ, or all endpoints are meant to be one.
+    /// They are not. Either their ids differ anyway, or they are meant to count as one message.
     Alike,
     /// By their URL.
     Apart,
@@ -37,9 +37,9 @@ pub(crate) static SENDERS: [Sender; 8] = [
     // Svix sends its own header, or the one of Standard Webhooks.
     by_header("standard", &["webhook-id", "svix-id"], Endpoints::Apart),
     by_member("stripe", "/id"),
-    // The id is that of the event: two hooks, also of two apps, get the same one.
+    // The id identifies the event, so two webhooks get the same id, even if they belong to different apps.
     by_header("github", &["x-github-delivery"], Endpoints::Named("x-github-hook-id")),
-    // The headers of Shopify's Events have no `X-`.
+    // Shopify has a second kind of delivery, called Events, whose headers lack the prefix `X-`.
     by_header("shopify", &["x-shopify-webhook-id", "shopify-webhook-id"], Endpoints::Alike),
     by_header("shopify-event", &["x-shopify-event-id", "shopify-event-id"], Endpoints::Alike),
     by_member("slack", "/event_id"),
@@ -60,7 +60,7 @@ const fn by_member(style: &'static str, pointer: &'static str) -> Sender {
 }
 
 impl Sender {
-    /// What a delivery has, for people.
+    /// Where a delivery must have its id, as a phrase for error messages.
     pub(crate) fn asked(&self) -> String {
         match self.id {
             Id::Header(names) => format!("the header {}", names.join(" or ")),
@@ -68,39 +68,42 @@ impl Sender {
         }
     }
 
-    /// The headers that may name the topic, if several messages have one id. One action of a Shopify
-    /// merchant has one event id, and can cause messages under several topics. Under one topic, it
-    /// can cause one for each resource and each subscription, which only their bodies tell apart.
+    /// The headers that may have the message's topic, for a sender that gives several messages the same id.
+    ///
+    /// One action of a Shopify merchant has one event id, and can cause messages under several topics. Under
+    /// one topic, it can cause a message for each resource and each subscription, and only their bodies differ.
     pub(crate) fn topics(&self) -> &'static [&'static str] {
         if self.style == "shopify-event" { &["x-shopify-topic", "shopify-topic"] } else { &[] }
     }
 
-    /// What is the same in every delivery of one message.
+    /// The parts that are equal in every delivery of one message.
     pub(crate) fn fingerprint(&self) -> Vec<Part> {
         match self.id {
             Id::Header(_) => vec![Part::BodyBytes],
-            // How many endpoints have not confirmed yet counts down from delivery to delivery.
+            // `pending_webhooks` counts the endpoints that have not confirmed the event, so it changes between
+            // deliveries.
             Id::Member(_) if self.style == "stripe" => {
                 vec![Part::JsonWithout(vec!["/pending_webhooks".into()])]
             }
-            // The id alone: what else a sender renews in the body is not known.
+            // Compare only the id, because it is not known what else these senders change between deliveries.
             Id::Member(pointer) => vec![Part::JsonPointer(pointer.into())],
         }
     }
 
-    /// The scope of a key: what the policy says, and the endpoint. Records from before the
-    /// endpoint counted are still found.
+    /// The scope of a key: the parts of the setting `scope` (`policy`), and the endpoint. `authority` is the
+    /// request's host and port.
     pub(crate) fn scope(&self, policy: &[Part], authority: &str) -> Vec<Part> {
         let subscription = match self.endpoints {
             Endpoints::Alike => return policy.to_vec(),
             Endpoints::Apart => None,
             Endpoints::Named(header) => Some(Part::Header(header.into())),
         };
-        // However the host was written.
+        // Host names are case-insensitive.
         let host = Part::Text(authority.to_ascii_lowercase());
         let mut scope = policy.to_vec();
         scope.extend([host, Part::Path, Part::Query]);
         scope.extend(subscription);
+        // Earlier releases left the endpoint out of the scope. This alternative still finds their records.
         scope.push(or());
         scope.extend_from_slice(policy);
         scope
