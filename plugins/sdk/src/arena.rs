@@ -1,19 +1,19 @@
-//! An allocator for instances that live for one request.
+//! A bump allocator for plugin instances that live for one request.
 //!
-//! It allocates consecutive blocks from the free space after the guest's data. It never frees
-//! memory, because the whole instance is discarded a few microseconds later. Two things matter for
-//! what an instance costs:
+//! It allocates consecutive blocks from the free space after the plugin's static data. Only the newest block
+//! can be freed or resized in place. Other memory is never reused, because the whole instance is discarded a
+//! few microseconds later. Two things determine what an instance costs:
 //!
-//! - The gateway resets all of the memory for the next instance. A small guest has one page.
-//! - An ordinary request fits into it: a call of `memory.grow` costs the host a change of page
-//!   protection, several times what the rest of the call costs, and with several threads those
-//!   changes queue up behind one another. A request that needs more still works, by growing.
+//! - The gateway resets all of its memory for the next instance. So a small plugin has only one page of 64 KiB.
+//! - A call of `memory.grow` makes the host change page protections. That costs several times as much as the
+//!   rest of the call, and several threads have to wait for each other to do it. So an ordinary request must
+//!   fit into the initial memory. A request that needs more still works, by growing the memory.
 
 use core::alloc::Layout;
 
 const PAGE_BYTES: usize = 64 * 1024;
 
-/// Where the next piece starts and where the room ends, as addresses.
+/// The free space, as the addresses of its start and its end.
 #[derive(Clone, Copy)]
 struct Bump {
     next: usize,
@@ -21,7 +21,7 @@ struct Bump {
 }
 
 impl Bump {
-    /// The address of a piece, if it fits.
+    /// Allocates a block and returns its address, or `None` if it does not fit.
     fn take(&mut self, layout: Layout) -> Option<usize> {
         let start = self.next.checked_next_multiple_of(layout.align())?;
         let next = start.checked_add(layout.size())?;
@@ -32,8 +32,8 @@ impl Bump {
         Some(start)
     }
 
-    /// Lets the newest piece become larger or smaller where it is. Growing a `Vec` step by step
-    /// would otherwise leave every earlier version behind.
+    /// Resizes a block in place, and returns whether that was possible. It is possible only for the newest
+    /// block. Without this, a `Vec` that grows step by step would leave all its earlier buffers behind.
     fn resize_newest(&mut self, start: usize, old_size: usize, new_size: usize) -> bool {
         let newest = start.checked_add(old_size) == Some(self.next);
         match start.checked_add(new_size) {
@@ -45,8 +45,8 @@ impl Bump {
         }
     }
 
-    /// Adds a region: directly behind the old one it continues it, anywhere else it replaces
-    /// what was left.
+    /// Adds free memory. A region that directly follows the free space extends it. Any other region replaces
+    /// it.
     fn add(&mut self, start: usize, bytes: usize) {
         if start != self.end {
             self.next = start;
@@ -55,8 +55,9 @@ impl Bump {
     }
 }
 
-/// How many pages to ask for so that `layout` certainly fits. At least as many as there are, so that
-/// a large value read in steps does not grow memory at each.
+/// How many pages to add so that `layout` certainly fits. It is at least `present`, the current number of
+/// pages. So the memory at least doubles, and a large value that is read in steps does not grow it at each
+/// step.
 fn pages_for(layout: Layout, present: usize) -> Option<usize> {
     let bytes = layout.size().checked_add(layout.align())?;
     Some(bytes.div_ceil(PAGE_BYTES).max(present))
@@ -72,12 +73,13 @@ mod global {
 
     use super::{Bump, PAGE_BYTES, pages_for};
 
-    /// What a request has at least before memory grows. A guest that has less behind its data gets
-    /// another page at once, in `configure`, which the gateway does not repeat for each request.
+    /// The free space that the allocator wants at its first use. A plugin that has less after its static data
+    /// gets another page at once. That happens in `configure`, which the gateway does not repeat for each
+    /// request.
     const ROOM_BYTES: usize = 16 * 1024;
 
     unsafe extern "C" {
-        /// Where the linker put nothing any more: only its address means something.
+        /// The linker's symbol for the start of the unused memory. Only its address has a meaning.
         safe static __heap_base: u8;
     }
 
@@ -92,6 +94,7 @@ mod global {
     impl Arena {
         fn take(&self, layout: Layout) -> Option<usize> {
             let mut bump = self.0.get();
+            // The first allocation: the free space reaches from `__heap_base` to the end of the memory.
             if bump.end == 0 {
                 let start = &raw const __heap_base as usize;
                 bump.add(start, memory_size(0) * PAGE_BYTES - start);
@@ -110,6 +113,7 @@ mod global {
 
     fn grow(bump: &mut Bump, pages: usize) -> Option<()> {
         let before = memory_grow(0, pages);
+        // `memory_grow` returns the previous number of pages, or `usize::MAX` if it fails.
         if before == usize::MAX {
             return None;
         }
@@ -117,37 +121,37 @@ mod global {
         Some(())
     }
 
-    // SAFETY: every piece lies behind the guest's data or inside pages this allocator asked for, is
-    // aligned by `take`, and overlaps no other, because `next` only moves forward past it; it
-    // moves back only in `resize_newest`, for the newest piece, at its owner's request.
+    // SAFETY: every block lies after the plugin's static data or inside pages that this allocator asked for,
+    // and is aligned by `take`. It overlaps no other block, because `next` moves forward past it. `next` moves
+    // back only in `resize_newest`, for the newest block, at its owner's request.
     unsafe impl GlobalAlloc for Arena {
         unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
             self.take(layout).map_or(ptr::null_mut(), |start| start as *mut u8)
         }
 
-        unsafe fn dealloc(&self, piece: *mut u8, layout: Layout) {
+        unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
             let mut bump = self.0.get();
-            bump.resize_newest(piece as usize, layout.size(), 0);
+            // This frees the newest block, and does nothing for any other.
+            bump.resize_newest(block as usize, layout.size(), 0);
             self.0.set(bump);
         }
 
-        unsafe fn realloc(&self, piece: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
+        unsafe fn realloc(&self, block: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
             let mut bump = self.0.get();
-            if bump.resize_newest(piece as usize, layout.size(), new_size) {
+            if bump.resize_newest(block as usize, layout.size(), new_size) {
                 self.0.set(bump);
-                return piece;
+                return block;
             }
             if new_size <= layout.size() {
-                return piece;
+                return block;
             }
             // SAFETY: the caller guarantees that the alignment is valid and that the size does
             // not overflow when rounded up to it.
             let new =
                 unsafe { self.alloc(Layout::from_size_align_unchecked(new_size, layout.align())) };
             if !new.is_null() {
-                // SAFETY: both pieces hold at least the old size, and a new piece never overlaps
-                // an older one.
-                unsafe { ptr::copy_nonoverlapping(piece, new, layout.size()) };
+                // SAFETY: both blocks hold at least the old size, and a new block never overlaps an older one.
+                unsafe { ptr::copy_nonoverlapping(block, new, layout.size()) };
             }
             new
         }

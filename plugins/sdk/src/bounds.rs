@@ -26,14 +26,16 @@ impl Bounds {
         Self { scope, retention_ms }
     }
 
-    /// Declares what the scope needs.
+    /// Declares in the manifest that the plugin reads the body or the authenticated caller, if the scope does.
     #[must_use]
     pub fn needed(&self, manifest: Manifest) -> Manifest {
         words::needed(manifest, &self.scope)
     }
 
-    /// Adds the scope and the retention to a key. A request that lacks a part of the scope is
-    /// refused, because all callers without that part would share their keys.
+    /// Adds the scope and the retention to a decision that has a key, and returns any other decision unchanged.
+    ///
+    /// `is_absent` says whether the request lacks a part; pass `words::is_absent`. A request that lacks a part
+    /// of the scope is refused, because all callers without that part would share their keys.
     pub fn apply(&self, decision: Decision, is_absent: impl Fn(&Part) -> bool) -> Decision {
         let Decision::Track(mut tracking) = decision else { return decision };
         if self.scope.iter().any(is_absent) {

@@ -1,4 +1,4 @@
-//! Reads a configuration, and reports all of its errors.
+//! Reads a plugin's `config` from the policy, which arrives as JSON text, and reports all of its errors.
 
 use alloc::format;
 use alloc::string::String;
@@ -8,11 +8,16 @@ use serde_json::{Map, Value};
 
 use crate::Problem;
 
-/// The fields of a configuration, which the plugin reads one by one. Errors are collected, so that
-/// the operator sees all of them at once, each with its location. A field that the plugin never
-/// reads is reported as unknown.
+/// The fields of a configuration, which the plugin reads one by one. Errors are collected, so that the operator
+/// sees all of them at once, each with its location. A field that the plugin never reads is reported as
+/// unknown.
+///
+/// An accessor returns `None` if its field is absent or has the wrong type. A wrong type is also recorded as an
+/// error, which `finish` returns.
 pub struct Config {
+    /// The fields that have not been read yet.
     fields: Map<String, Value>,
+    /// The names that the plugin has asked for. The message about an unknown field lists them.
     known: Vec<&'static str>,
     problems: Vec<Problem>,
 }
@@ -75,7 +80,8 @@ impl Config {
         Some(texts)
     }
 
-    /// Records an error that the plugin's own validation found.
+    /// Records an error that the plugin's own validation found. `at` is a JSON pointer into the configuration,
+    /// such as `/header`.
     pub fn problem(&mut self, at: &str, message: &str) {
         self.problems.push(problem(at, message));
     }
@@ -84,6 +90,7 @@ impl Config {
     /// error.
     pub fn finish(mut self) -> Result<(), Vec<Problem>> {
         for name in self.fields.keys() {
+            // A JSON pointer writes `~` as `~0`, and `/` as `~1`.
             let at = format!("/{}", name.replace('~', "~0").replace('/', "~1"));
             let message = format!("unknown field; known: {}", self.known.join(", "));
             self.problems.push(Problem { at, message });

@@ -1,5 +1,5 @@
-//! Empty values in a key. Many clients send `""` for a field that was not set, so a key made from
-//! it would be shared by all their operations.
+//! Decides whether empty values leave a request without a key. Many clients send `""` for a field that was not
+//! set, and a key made from that value would be shared by all their operations.
 
 use crate::{Config, Part, body, request};
 
@@ -23,6 +23,8 @@ impl EmptyValues {
         self.judge(parts, is_empty)
     }
 
+    /// With `empty_is_missing`, one empty part is enough. Otherwise all parts that could identify an operation
+    /// must be empty, and there must be at least one such part.
     fn judge(self, parts: &[Part], is_empty: impl Fn(&Part) -> bool) -> bool {
         if self.is_each_missing {
             return parts.iter().any(is_empty);
@@ -32,8 +34,8 @@ impl EmptyValues {
     }
 }
 
-/// Whether the part says who calls what, and is equal for many operations. A path or a query may
-/// identify one, as in `/orders/42/refund`.
+/// Whether the part is equal for many operations, like the method or the caller, and so cannot identify one.
+/// The path and the query are not such parts, because they may identify one, as in `/orders/42/refund`.
 fn is_context(part: &Part) -> bool {
     matches!(
         part,

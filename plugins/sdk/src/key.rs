@@ -1,4 +1,5 @@
-//! A key plugin as one function from the request to a decision. See [`plugin!`](crate::plugin).
+//! The simple interface of the SDK: write a key plugin as one function from the request to a decision. See
+//! [`plugin!`](crate::plugin).
 
 extern crate std;
 
@@ -50,7 +51,7 @@ impl Key {
         Self(self.0.map(|tracking| Tracking { fingerprint, ..tracking }))
     }
 
-    /// Keys are unique only among requests with these values.
+    /// Divides the route's scope further: requests that differ in these values have separate keys.
     pub fn scope(self, values: &[&dyn KeyValue]) -> Self {
         Self(self.0.map(|tracking| Tracking { scope: parts(values), ..tracking }))
     }
@@ -85,6 +86,8 @@ macro_rules! plugin {
     ($derive:path $(, $option:ident $arguments:tt)* $(,)?) => {
         $crate::plugin!(@export |request, _| $derive(request), (), $crate::key::no_config $(, $option $arguments)*);
     };
+    // The internal rule that both forms above expand to. `$parse` turns the configuration's text into
+    // `$config`.
     (@export $derive:expr, $config:ty, $parse:path $(, $option:ident $arguments:tt)*) => {
         const _: () = {
             use ::core::result::Result;
@@ -110,20 +113,24 @@ macro_rules! plugin {
     };
 }
 
+/// For `plugin!`: installs the panic hook, and makes the `Request` that the plugin's function gets.
 #[doc(hidden)]
 pub fn start(manifest: &Manifest) -> Request {
-    // A trap has no message. The gateway shows the last logged error instead.
+    // A panic ends in a WebAssembly trap, which has no message. The gateway shows the last logged error
+    // instead.
     std::panic::set_hook(Box::new(|panic| {
         log::write(log::Level::Error, &alloc::format!("{panic}"))
     }));
     Request { needs: manifest.needs }
 }
 
+/// For `plugin!` without `config = TYPE`: accepts only an empty configuration.
 #[doc(hidden)]
 pub fn no_config(text: &str) -> Result<(), &'static str> {
     (text == "{}").then_some(()).ok_or("unknown setting; `plugin!` has no `config = TYPE`")
 }
 
+/// For `plugin!`: reports a parse error as a problem of the whole configuration.
 #[doc(hidden)]
 pub fn config_problems(error: impl ToString) -> Vec<Problem> {
     vec![Problem { at: String::new(), message: error.to_string() }]

@@ -22,7 +22,7 @@
 //! A plugin that parses the body itself gets all of it from [`body::read_all`]. [`body::read`] returns one
 //! piece of at most 64 KiB.
 //!
-//! The crate provides what a guest without the standard library lacks: an allocator that serves a
+//! The crate provides what a plugin without the standard library lacks: an allocator that serves a
 //! request without growing memory (see [`arena`]) and a panic handler that traps. On targets other
 //! than WebAssembly, only the types and the pure functions work, so that you can test a plugin's
 //! own logic natively. Calling the gateway's functions there panics.
@@ -34,9 +34,11 @@ pub extern crate alloc;
 
 #[cfg(any(all(target_arch = "wasm32", not(feature = "key")), test))]
 mod arena;
-/// Generated from the WIT package; its items are re-exported below. What only some plugins export
-/// has a module of its own, since a component must have every export of a world that it names.
-/// Imports that are not used leave no trace in a component.
+/// The bindings that `wit-bindgen` generates from `plugin.wit`. Their items are re-exported below.
+///
+/// A component must have every export of a *world* (a set of imports and exports) that it uses. So the optional
+/// exports each have a world and a module of their own. Imports need no such split, because unused imports do
+/// not appear in the component.
 #[allow(missing_docs, unsafe_code, unreachable_pub, clippy::too_many_arguments)]
 pub mod bindings {
     wit_bindgen::generate!({
@@ -225,8 +227,9 @@ pub fn tracking(key: KeySource) -> Tracking {
     }
 }
 
-/// Splits a list of parts in two: what follows is another way in which an earlier record may have
-/// been made.
+/// A separator for the parts of a key, a scope or a fingerprint. New records are made from the parts before it.
+/// The gateway also accepts an existing record that was made from the parts after it, for example by an earlier
+/// version of the plugin.
 pub fn or() -> Part {
     Part::Other(("or".into(), String::new()))
 }
@@ -247,7 +250,7 @@ pub fn bad_request(code: &str, detail: impl Into<String>) -> Decision {
 #[macro_export]
 macro_rules! export {
     ($plugin:ty $(, $besides:ident)*) => {
-        // Off WebAssembly nothing calls the plugin; it is still checked to be one.
+        // On other targets nothing is exported. This constant only checks that the type implements `Plugin`.
         #[cfg(not(target_arch = "wasm32"))]
         const _: fn(
             &str,
@@ -282,7 +285,8 @@ macro_rules! export {
     };
 }
 
-/// Inside [`export`], whose `Exported` and `PLUGIN` it uses.
+/// Adds one optional export. Only [`export`] may call this macro, because it uses the `Exported` and `PLUGIN`
+/// that are defined there.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! export_besides {
@@ -319,8 +323,8 @@ macro_rules! export_besides {
     };
 }
 
-/// A panic in a guest is a trap: the gateway drops the instance and reports it. The message is
-/// lost on purpose, since formatting it would double the size of a small guest.
+/// Turns a panic into a WebAssembly trap: the gateway discards the instance and reports the failure. The
+/// message is dropped on purpose, because the code to format it would double the size of a small plugin.
 #[cfg(all(target_arch = "wasm32", not(feature = "std")))]
 #[panic_handler]
 fn panic(_: &core::panic::PanicInfo<'_>) -> ! {

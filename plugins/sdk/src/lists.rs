@@ -1,4 +1,8 @@
-//! Parts for lists in a JSON body.
+//! The parts `json-set` and `json-list`, which make a key or a fingerprint from an array in a JSON body.
+//!
+//! They are written as `Part::Other((kind, argument))`. The argument is the JSON pointer to the array, such as
+//! `/lines`. To use only some values of each element, it is a JSON array of that pointer and theirs, such as
+//! `["/lines","/sku"]`.
 
 use alloc::borrow::ToOwned as _;
 use alloc::string::{String, ToString as _};
@@ -7,8 +11,8 @@ use serde_json::Value;
 
 use crate::{Part, words};
 
-/// The list at a JSON pointer, whatever the order of its elements: the lines of a cart. `each` chooses
-/// values of each element by JSON pointers; without them the whole element counts.
+/// The list at the JSON pointer `at`, whatever the order of its elements, such as the lines of a cart. `each`
+/// has JSON pointers to the values that count in each element. If it is empty, the whole element counts.
 #[must_use]
 pub fn json_set(at: &str, each: &[&str]) -> Part {
     part("json-set", at, each)
@@ -28,12 +32,13 @@ fn part(kind: &str, at: &str, each: &[&str]) -> Part {
     Part::Other((kind.into(), argument))
 }
 
-/// The JSON pointer to the list of such a part, or `None` if the argument is invalid.
+/// The JSON pointer to the list, from the argument of a `json-set` or `json-list`. `None` if the argument is
+/// invalid.
 pub(crate) fn at(argument: &str) -> Option<String> {
     if argument.is_empty() || words::is_pointer(argument) {
         return Some(argument.to_owned());
     }
-    // As the configuration is read: another type would bring another parser into every plugin.
+    // Parse into `Value`, as `Config` does. Any other type would compile a second parser into every plugin.
     let Ok(Value::Array(pointers)) = serde_json::from_str(argument) else { return None };
     // The empty pointer is the whole body, or the whole element.
     let is_pointer =
@@ -42,7 +47,7 @@ pub(crate) fn at(argument: &str) -> Option<String> {
     pointers.iter().all(is_pointer).then(|| first.to_owned())
 }
 
-/// The same for any part.
+/// The JSON pointer to the list, if `part` is a valid `json-set` or `json-list`.
 pub(crate) fn at_of(part: &Part) -> Option<String> {
     let Part::Other((kind, argument)) = part else { return None };
     let is_list = ["json-set", "json-list"].contains(&kind.as_str());

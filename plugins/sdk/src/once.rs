@@ -13,13 +13,13 @@ pub struct Once<T>(OnceCell<T>);
 unsafe impl<T> Sync for Once<T> {}
 
 impl<T> Once<T> {
-    /// Nothing configured yet.
+    /// An empty cell.
     #[allow(clippy::new_without_default, reason = "used by a macro, in a static")]
     pub const fn new() -> Self {
         Self(OnceCell::new())
     }
 
-    /// Keeps the first plugin: an instance is configured once.
+    /// Stores the plugin. An instance is configured only once, so a second call is ignored.
     pub fn set(&self, plugin: T) {
         let _ = self.0.set(plugin);
     }

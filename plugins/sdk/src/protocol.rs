@@ -1,8 +1,9 @@
-//! The exports of a plugin that speaks the client's protocol: one trait for each.
+//! The optional exports of a *protocol plugin*, with one trait for each. Such a plugin understands the client's
+//! protocol, such as JSON-RPC: it interprets responses, writes refusals, and adapts replays to a retry.
 //!
-//! Needs the feature `protocol`. Name the traits that the plugin has in its export:
-//! `export!(Rpc, interpret, refuse, remember, adapt)`. The world `protocol` in `plugin.wit` has the
-//! rules and limits.
+//! Needs the feature `protocol`. List the traits that the plugin implements in its export: `export!(Rpc,
+//! interpret, refuse, remember, adapt)`. The world `protocol` in `plugin.wit` has the rules and limits. A
+//! *message* is the body of an ordinary response, or one event or line of a stream.
 
 #[doc(hidden)]
 pub mod bindings;
@@ -65,7 +66,8 @@ pub fn response(status: u16, content_type: &str, body: impl Into<Vec<u8>>) -> Re
     }
 }
 
-/// Inside [`export`](crate::export), whose `Exported` and `PLUGIN` it uses.
+/// Adds one export of a protocol plugin. Only [`export`](crate::export) may call this macro, because it uses
+/// the `Exported` and `PLUGIN` that are defined there.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! export_protocol {

@@ -1,4 +1,6 @@
-//! The names for parts of a request in a plugin's configuration.
+//! Parses the names by which a plugin's configuration refers to *parts* of a request, such as `path` or
+//! `header:X-Shop`. A key, a scope and a fingerprint are lists of parts. This module also says what a part
+//! needs in the manifest, and whether the current request has it.
 
 use alloc::format;
 use alloc::string::String;
@@ -24,6 +26,7 @@ pub fn parse(word: &str) -> Result<Part, String> {
         "body" => Part::BodyBytes,
         "body-json" => Part::BodyJson,
         "body-multipart" => Part::BodyMultipart,
+        // The whole form, with no field left out.
         "form" => Part::FormWithout(Vec::new()),
         _ => return parse_named(word),
     };
@@ -51,9 +54,10 @@ fn parse_named(word: &str) -> Result<Part, String> {
 pub const NOT_A_POINTER: &str = "is not a JSON pointer: it must begin with /, and within a name, \
                                  ~ is written as ~0 and / as ~1";
 
-/// A pointer of RFC 6901 to something inside the document. The whole document has a part of
-/// its own.
+/// Whether `text` is a JSON pointer (RFC 6901) to a value inside the document. The empty pointer is not
+/// accepted, because the whole document is the part `body-json`.
 pub fn is_pointer(text: &str) -> bool {
+    // Every `~` must be followed by `0` or `1`.
     let escaped = |rest: &str| rest.starts_with(['0', '1']);
     text.starts_with('/') && text.split('~').skip(1).all(escaped)
 }
@@ -75,7 +79,7 @@ pub fn list(config: &mut Config, name: &'static str) -> Vec<Part> {
 /// What a client has to send so that none of these parts is missing, for
 /// [`Manifest::asks_for`]. Parts that every request has are left out.
 pub fn asked(parts: &[Part]) -> String {
-    let said = parts.iter().filter_map(|part| match part {
+    let phrases = parts.iter().filter_map(|part| match part {
         Part::Header(name) => Some(format!("the header {name}")),
         Part::QueryParam(name) => Some(format!("the query parameter {name}")),
         Part::JsonPointer(pointer) => Some(format!("{pointer} in the JSON body")),
@@ -99,10 +103,11 @@ pub fn asked(parts: &[Part]) -> String {
         | Part::BodyMultipart
         | Part::FormWithout(_) => None,
     });
-    said.collect::<Vec<_>>().join(" and ")
+    phrases.collect::<Vec<_>>().join(" and ")
 }
 
-/// Declares what these parts need.
+/// Declares in the manifest that the plugin reads the body or the authenticated caller, if one of these parts
+/// does.
 #[must_use]
 pub fn needed<'a>(mut manifest: Manifest, parts: impl IntoIterator<Item = &'a Part>) -> Manifest {
     for part in parts {
@@ -126,6 +131,7 @@ pub fn is_absent(part: &Part) -> bool {
         Part::Principal => request::principal().is_none(),
         Part::JsonPointer(pointer) => is_nothing(pointer),
         Part::Other(_) => lists::at_of(part).is_some_and(|at| is_nothing(&at)),
+        // A field that is too large to return still exists. After any other error, there is no form to read.
         Part::FormField(name) => match body::form_field(name) {
             Ok(values) => values.is_empty(),
             Err(body::BodyError::TooLarge) => false,
@@ -146,12 +152,13 @@ pub fn is_absent(part: &Part) -> bool {
     }
 }
 
-/// Whether the body has no value at this pointer.
+/// Whether the body has no usable value at this pointer. That includes a body that is not JSON, and a value
+/// with a repeated field.
 fn is_nothing(pointer: &str) -> bool {
     match body::json(pointer) {
         // An id that is null identifies nothing.
         Ok(value) => value.is_none_or(|text| text == "null"),
-        // Too large an answer for a guest is still there to be hashed.
+        // The value is too large to return to the plugin, but it exists, and the gateway can hash it.
         Err(body::BodyError::TooLarge) => false,
         Err(_) => true,
     }

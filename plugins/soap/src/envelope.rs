@@ -1,9 +1,10 @@
-//! Reads a SOAP envelope in one pass: its addressing headers, its fault code, and a canonical form of
-//! its Body.
+//! Reads a SOAP envelope in one pass: its WS-Addressing headers, its fault code, and a canonical form of its
+//! Body.
 //!
-//! The canonical form has namespaces in place of prefixes, sorted attributes and unescaped text. It
-//! has no comments, no white space between elements, and no `wsu:Id`, which a signer makes anew for
-//! each attempt.
+//! The *canonical form* goes into the fingerprint, so that a retry matches even if its XML is serialised
+//! differently. It has namespaces in place of prefixes, sorted attributes and unescaped text. It has no
+//! comments, no white space between elements, and no `wsu:Id`, which a WS-Security signer generates for each
+//! attempt. The function `write` describes its format.
 
 use std::ops::Range;
 
@@ -23,7 +24,8 @@ const SECURITY_UTILITY: &str =
 
 const DEPTH_MAX: usize = 256;
 const ATTRIBUTES_MAX: usize = 256;
-/// Together with the reader's limit of 128 bindings, these bound the work for one name.
+/// Together with `quick_xml`'s limit of 128 namespace bindings, these two limits bound the work for one name.
+/// The canonical form also needs the index of a namespace to fit in one byte.
 const NAMESPACES_MAX: usize = 256;
 const NAMESPACE_BYTES_MAX: usize = 2048;
 
@@ -31,7 +33,7 @@ const MALFORMED: &str = "The body is not well-formed XML.";
 const NOT_SOAP: &str = "The body must be one SOAP 1.1 or 1.2 Envelope with one Body.";
 const NOT_UTF_8: &str = "The envelope must be encoded in UTF-8.";
 
-/// Why an envelope cannot be read, for its sender.
+/// Why an envelope cannot be read, as a message for the client.
 pub(crate) type Unreadable = &'static str;
 
 /// A namespace and a local name.
@@ -40,7 +42,7 @@ pub(crate) type Name = (String, String);
 /// An element without children.
 #[derive(Debug)]
 pub(crate) struct Leaf {
-    /// Without white space around it.
+    /// The element's text, without white space around it.
     pub(crate) text: String,
     /// The offsets of the whole element, and of what is between its tags.
     pub(crate) outer: Range<usize>,
@@ -61,8 +63,10 @@ pub(crate) struct Envelope {
     pub(crate) is_fault: bool,
     /// The code of a fault, followed by its subcodes.
     pub(crate) fault_codes: Vec<Name>,
+    /// The canonical form of the Body.
     pub(crate) body: Vec<u8>,
-    /// Why the rest could not be read. The fields have what came before, which a refusal needs.
+    /// Set if reading stopped at an error. The other fields then have what was read before it, because a
+    /// refusal needs the version and the `MessageID`.
     pub(crate) error: Option<Unreadable>,
 }
 
@@ -78,10 +82,12 @@ enum Role {
     Fault,
     /// SOAP 1.2's `Code` or `Subcode`.
     CodeHolder,
+    /// The element whose text is a fault code: SOAP 1.1's `faultcode`, or SOAP 1.2's `Value`.
     Code,
     Other,
 }
 
+/// An element whose start tag has been read, but not yet its end tag.
 struct Open {
     role: Role,
     is_key: bool,
@@ -93,10 +99,12 @@ struct Open {
 struct Reader<'a> {
     envelope: Envelope,
     key: Option<&'a Name>,
+    /// The elements around the current position, beginning with the Envelope.
     open: Vec<Open>,
     /// The text since the last tag.
     text: String,
-    /// The namespaces in the Body. The canonical form spells each out once.
+    /// The namespaces that the Body has used so far. The canonical form has each one in full only once, and
+    /// then refers to it by its index here.
     namespaces: Vec<String>,
     has_body: bool,
     /// Whether to stop at the first child of the Body, unless that is a fault.
@@ -136,10 +144,13 @@ pub(crate) fn is_utf_8(charset: &str) -> bool {
 impl Reader<'_> {
     fn read(&mut self, bytes: &[u8]) -> Result<(), Unreadable> {
         let text = str::from_utf8(bytes).map_err(|_| NOT_UTF_8)?.trim_start_matches('\u{feff}');
+        // The length of the byte order mark. Ranges must refer to `bytes`, which includes it.
         let offset = bytes.len() - text.len();
         let mut xml = NsReader::from_str(text);
+        // `<a/>` is then reported like `<a></a>`, so `Event::Empty` never occurs.
         xml.config_mut().expand_empty_elements = true;
         loop {
+            // Index 0 is the Envelope, 1 the Header or the Body, and 2 a child of that.
             let is_in_content = self.open.get(2).is_some_and(|open| open.is_in_body);
             if self.stops_early && is_in_content && !self.envelope.is_fault {
                 return Ok(());
@@ -168,6 +179,7 @@ impl Reader<'_> {
         }
     }
 
+    /// Appends the character that a reference such as `&#233;` or `&amp;` stands for. `None` if it is invalid.
     fn push_reference(&mut self, reference: &BytesRef<'_>) -> Option<()> {
         match reference.resolve_char_ref().ok()? {
             Some(character) => self.text.push(character),
@@ -176,6 +188,7 @@ impl Reader<'_> {
         Some(())
     }
 
+    /// Handles a start tag.
     fn start(
         &mut self,
         element: &BytesStart<'_>,
@@ -193,6 +206,7 @@ impl Reader<'_> {
             parent.has_children = true;
         }
         if is_in_body {
+            // Text before a child element, as in `<a>text<b/></a>`.
             if role != Role::Body && !is_blank(&self.text) {
                 write(&mut self.envelope.body, b'"', &self.text);
             }
@@ -205,8 +219,11 @@ impl Reader<'_> {
         Ok(())
     }
 
+    /// The role of an element that starts now, from its name and its parent's role. This also records the SOAP
+    /// version, the WS-Addressing namespace, and whether there is a Body and a fault.
     fn role_of(&mut self, namespace: &str, local: &str) -> Result<Role, Unreadable> {
         let envelope = &mut self.envelope;
+        // A root element. It must be a SOAP Envelope, with no other element or text before it.
         let Some(parent) = self.open.last() else {
             let version = [SOAP_1_1, SOAP_1_2].into_iter().find(|known| *known == namespace);
             let is_first = envelope.version.is_none() && is_blank(&self.text);
@@ -221,7 +238,7 @@ impl Reader<'_> {
                 self.has_body = true;
                 Role::Body
             }
-            // A lenient server might take any other child for the Body.
+            // A lenient server might mistake any other child for the Body.
             (Role::Envelope, _) => return Err(NOT_SOAP),
             (Role::Header, "MessageID") if addressing().is_some() => {
                 envelope.addressing = addressing();
@@ -239,10 +256,13 @@ impl Reader<'_> {
         })
     }
 
+    /// Handles an end tag, whose offsets are `tag`.
     fn end(&mut self, tag: Range<usize>, resolver: &NamespaceResolver) -> Result<(), Unreadable> {
         let open = self.open.pop().ok_or(MALFORMED)?;
         let (envelope, text) = (&mut self.envelope, self.text.trim_ascii());
         if open.is_in_body {
+            // White space after the last child is only indentation. In an element without children it is
+            // content.
             let is_layout = open.has_children && text.is_empty();
             write(&mut envelope.body, b'>', if is_layout { "" } else { &self.text });
         }
@@ -262,6 +282,7 @@ impl Reader<'_> {
             Role::Action => envelope.actions.push(leaf()),
             Role::RelatesTo => envelope.relates_to.push(leaf()),
             Role::Code => {
+                // A fault code is a qualified name such as `soap:Client`. An undeclared prefix counts as none.
                 let (namespace, local) = resolver.resolve_element(QName(text));
                 let namespace = bound(namespace).unwrap_or_default();
                 envelope.fault_codes.push((namespace.into(), local.into_inner().into()));
@@ -277,9 +298,11 @@ impl Reader<'_> {
         Ok(())
     }
 
+    /// Appends the name of an element or attribute to the canonical form: its local name, and then one byte
+    /// with the index of its namespace. A namespace that is new is written in full before that.
     fn write_name(&mut self, kind: u8, namespace: &str, local: &str) -> Result<(), Unreadable> {
-        let known = self.namespaces.iter().position(|known| known == namespace);
-        if known.is_none() {
+        let known_index = self.namespaces.iter().position(|known| known == namespace);
+        if known_index.is_none() {
             if self.namespaces.len() == NAMESPACES_MAX {
                 return Err("The Body may use at most 256 namespaces.");
             }
@@ -287,10 +310,11 @@ impl Reader<'_> {
             write(&mut self.envelope.body, b':', namespace);
         }
         write(&mut self.envelope.body, kind, local);
-        self.envelope.body.push(known.unwrap_or(self.namespaces.len() - 1) as u8);
+        self.envelope.body.push(known_index.unwrap_or(self.namespaces.len() - 1) as u8);
         Ok(())
     }
 
+    /// Appends the attributes to the canonical form, sorted, and without `xmlns` declarations and `wsu:Id`.
     fn write_attributes(
         &mut self,
         element: &BytesStart<'_>,
@@ -321,6 +345,7 @@ impl Reader<'_> {
     }
 }
 
+/// The namespace that a name's prefix is bound to, or `""` for a name without a namespace.
 fn bound(namespace: ResolveResult<'_>) -> Result<&str, Unreadable> {
     match namespace {
         ResolveResult::Bound(name) if name.0.len() <= NAMESPACE_BYTES_MAX => Ok(name.0),
@@ -334,7 +359,14 @@ fn is_blank(text: &str) -> bool {
     text.trim_ascii().is_empty()
 }
 
-/// Appends one item of the canonical form. UTF-8 never has the byte that ends it.
+/// Appends one item of the canonical form: the byte `kind`, the text, and the terminator 0xff, which never
+/// occurs in UTF-8. The kinds are:
+///
+/// - `<`: the name of an element;
+/// - `@` and `=`: the name and the value of an attribute;
+/// - `:`: a namespace, at its first use;
+/// - `"`: text before a child element;
+/// - `>`: the end of an element, with the text before its end tag.
 fn write(out: &mut Vec<u8>, kind: u8, text: &str) {
     out.push(kind);
     out.extend_from_slice(text.as_bytes());

@@ -1,5 +1,11 @@
-//! An example of a protocol plugin: SOAP 1.1 and 1.2 with WS-Addressing. The gateway knows nothing
-//! of XML; all that it needs is said through the five exports below.
+//! An example of a protocol plugin: SOAP 1.1 and 1.2 with WS-Addressing. The gateway knows nothing about XML,
+//! and relies on the five exports below:
+//!
+//! - `derive` finds the key, by default the envelope's `MessageID`, and makes the fingerprint.
+//! - `interpret` says whether a SOAP fault is stored, frees the key, or leaves the outcome unknown.
+//! - `refuse` writes a refusal of the gateway as a SOAP fault.
+//! - `remember` saves the first request's `MessageID`, and `adapt` replaces it in a replay by that of the
+//!   retry.
 
 mod envelope;
 mod fault;
@@ -17,15 +23,16 @@ use oncegate_plugin_sdk::{
 };
 use quick_xml::escape::escape;
 
-/// The gateway accepts no longer key.
+/// The longest key that the gateway accepts.
 const KEY_BYTES_MAX: usize = 255;
 
-/// The longest `MessageID` that is repeated in an answer.
+/// The longest `MessageID` that is repeated in a response.
 const MESSAGE_ID_BYTES_MAX: usize = 2048;
 
 struct Soap {
     source: Source,
-    /// The meaning of a Client or Sender fault.
+    /// What happens to the key after a fault that blames the request: `Client` in SOAP 1.1, `Sender` in SOAP
+    /// 1.2.
     sender_faults: Meaning,
 }
 
@@ -76,7 +83,9 @@ impl Plugin for Soap {
             Source::Header(key) => key.decide(&request::header_values(&key.header)),
         };
         if let Decision::Track(tracking) = &mut decision {
-            // A server may dispatch by the action in any of its three places.
+            // The *action* names the operation. It can be in the header `SOAPAction`, in a parameter of
+            // `Content-Type`, or in the envelope. A server may use any of the three, so the fingerprint has
+            // all.
             let soap_action = request::header("soapaction").unwrap_or_default();
             let action = parameter(&content_type, "action").unwrap_or_default();
             let in_envelope = envelope.actions.iter().map(|action| action.text.as_str());
@@ -93,7 +102,8 @@ impl Plugin for Soap {
 impl Interpret for Soap {
     /// SOAP 1.1 sends every fault with status 500, so the status alone would make each one unknown.
     fn interpret(&self) -> Result<Option<Interpretation>, String> {
-        // These statuses say more than a fault that comes with them.
+        // These statuses (not authenticated, forbidden, rate limit) say more than a fault that comes with them,
+        // so the route's settings for the status decide.
         if [401, 403, 429].contains(&answer::status()) {
             return Ok(None);
         }
@@ -105,14 +115,17 @@ impl Interpret for Soap {
 
 impl Refuse for Soap {
     fn refuse(&self, why: &GatewayRefusal) -> Result<Option<Response>, String> {
+        // Refusals about credentials stay ordinary HTTP errors.
         if [401, 403].contains(&why.status) {
             return Ok(None);
         }
         let envelope = Envelope::read_start(&read_all(body::read));
         let content_type = body::content_type().unwrap_or_default().to_ascii_lowercase();
-        let by_type = if content_type.contains("soap+xml") { SOAP_1_2 } else { SOAP_1_1 };
+        // The fallback for an envelope whose SOAP version cannot be read.
+        let version_by_media_type =
+            if content_type.contains("soap+xml") { SOAP_1_2 } else { SOAP_1_1 };
         let relates_to = envelope.addressing.zip(message_id(&envelope));
-        Ok(Some(fault::write(why, envelope.version.unwrap_or(by_type), relates_to)))
+        Ok(Some(fault::write(why, envelope.version.unwrap_or(version_by_media_type), relates_to)))
     }
 }
 
@@ -124,7 +137,8 @@ impl Remember for Soap {
 }
 
 impl Adapt for Soap {
-    /// Makes a `RelatesTo` that names the first request name the retry.
+    /// A response refers to its request by repeating the `MessageID` in `RelatesTo`. This replaces the first
+    /// request's id there by that of the retry. If the retry has no id, the element is removed.
     fn adapt(&self, about: &Replay) -> Result<Vec<Edit>, String> {
         let retry = Envelope::read_start(&read_all(body::read));
         let id = message_id(&retry);
@@ -139,8 +153,9 @@ impl Adapt for Soap {
             Edit::Splice((range.start as u64, range.len() as u64, text.into()))
         };
         let stored = Envelope::read_start(&read_all(answer::read));
-        let to_first = |relates_to: &&Leaf| relates_to.text.as_bytes() == about.remembered;
-        Ok(stored.relates_to.iter().filter(to_first).map(edit).collect())
+        let refers_to_first_request =
+            |relates_to: &&Leaf| relates_to.text.as_bytes() == about.remembered;
+        Ok(stored.relates_to.iter().filter(refers_to_first_request).map(edit).collect())
     }
 }
 
@@ -175,7 +190,7 @@ fn read_source(config: &mut Config) -> (Source, String) {
     }
 }
 
-/// An empty element is no key.
+/// The decision for all occurrences of the element that has the key. An empty element means "no key".
 fn key_in(elements: &[Leaf]) -> Decision {
     match elements {
         [] => Decision::Pass,
@@ -186,7 +201,8 @@ fn key_in(elements: &[Leaf]) -> Decision {
     }
 }
 
-/// The first `MessageID`, if it can be written into an answer.
+/// The first `MessageID`, if it can be written into a response: it is not empty or too long, and has neither
+/// control characters nor the two other characters that XML forbids.
 fn message_id(envelope: &Envelope) -> Option<&str> {
     let id = envelope.message_ids.first()?.text.as_str();
     let is_text = !id.contains(|c: char| c.is_control() || matches!(c, '\u{fffe}' | '\u{ffff}'));
@@ -195,12 +211,13 @@ fn message_id(envelope: &Envelope) -> Option<&str> {
 
 /// A parameter of a `Content-Type`, without quotes.
 fn parameter<'a>(content_type: &'a str, name: &str) -> Option<&'a str> {
-    let mut parameters = content_type.split(';').filter_map(|one| one.split_once('='));
+    let mut parameters = content_type.split(';').filter_map(|pair| pair.split_once('='));
     let (_, value) = parameters.find(|(known, _)| known.trim().eq_ignore_ascii_case(name))?;
     Some(value.trim().trim_matches('"'))
 }
 
-/// A whole body. It is empty if it is too large to be shown.
+/// Reads a whole body in pieces, with `body::read` or `answer::read`. The result is empty if the body is larger
+/// than the gateway keeps.
 fn read_all(read: fn(u64, u32) -> Result<Vec<u8>, BodyError>) -> Vec<u8> {
     let mut bytes = Vec::new();
     while let Some(more) = read(bytes.len() as u64, u32::MAX).ok().filter(|more| !more.is_empty()) {

@@ -1,4 +1,5 @@
-//! An error that remembers the line of the `?` that returned it.
+//! The error type of a key plugin. It either refuses the request, or reports a failure of the plugin with the
+//! file and line of the `?` that caused it.
 
 use alloc::format;
 use alloc::string::String;
@@ -10,14 +11,17 @@ use crate::Decision;
 /// The result of a plugin's function.
 pub type Result<T, E = Error> = core::result::Result<T, E>;
 
-/// Ends a call early. `?` makes one from any error or text, and the plugin has then failed. One that
-/// [`Request`](super::Request) returns refuses the request with 400 instead.
+/// Ends the plugin's function early. `?` converts any error or text into this type, and that counts as a
+/// failure of the plugin. If a method of [`Request`](super::Request) finds the request invalid, its error
+/// refuses the request with 400 instead.
 #[derive(Debug)]
 pub struct Error(Cause);
 
 #[derive(Debug)]
 enum Cause {
+    /// The request is invalid. The text is for the client.
     Refused(String),
+    /// The plugin has failed. The text is for the operator.
     Failed(String),
 }
 
@@ -26,6 +30,7 @@ impl Error {
         Self(Cause::Refused(detail.into()))
     }
 
+    /// For `plugin!`: converts the error to what the export `derive` returns.
     #[doc(hidden)]
     pub fn into_result(self) -> Result<Decision, String> {
         match self.0 {

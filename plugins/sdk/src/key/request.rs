@@ -12,6 +12,7 @@ use crate::{Needs, body, request};
 
 /// The current request. A value that is repeated or not UTF-8 is an error, which `?` turns into 400.
 pub struct Request {
+    /// What the plugin's manifest has declared.
     pub(super) needs: Needs,
 }
 
@@ -60,6 +61,7 @@ impl Request {
         match body::form_field(name) {
             Ok(values) => only(values, "form field", name),
             Err(BodyError::NotForm) => Ok(None),
+            // `TooLarge`. `plugin!` always declares the body, so `NotBuffered` cannot occur.
             Err(_) => Err(Error::refused(format!("Send at most 64 KiB in the form field {name}."))),
         }
     }
@@ -68,7 +70,8 @@ impl Request {
     /// is missing or the body is not JSON. No number is rounded.
     #[track_caller]
     pub fn json(&self, pointer: &str) -> Result<Value> {
-        let (text, rest) = match body::json(pointer) {
+        // `text` is JSON, and `pointer_in_text` leads to the wanted value in it.
+        let (text, pointer_in_text) = match body::json(pointer) {
             Ok(Some(text)) => (text, ""),
             Ok(None) | Err(BodyError::NotJson | BodyError::NotForm | BodyError::NotBuffered) => {
                 return Ok(Value::Null);
@@ -81,12 +84,13 @@ impl Request {
                     "{pointer:?} is not a JSON pointer, such as \"/order\""
                 )));
             }
-            // The gateway has checked that the value has no repeated field.
+            // The gateway cannot hand over the value, so parse the whole body here. The gateway has checked
+            // that the value has no repeated field.
             Err(BodyError::TooLarge) => (self.text()?, pointer),
         };
         let mut value: Value =
             serde_json::from_str(&text).map_err(|_| Error::refused("Send valid JSON."))?;
-        Ok(value.pointer_mut(rest).map(Value::take).unwrap_or_default())
+        Ok(value.pointer_mut(pointer_in_text).map(Value::take).unwrap_or_default())
     }
 
     /// The whole body as text, without a byte order mark.
@@ -105,6 +109,8 @@ impl Request {
     }
 }
 
+/// The single value of a header or form field, or `None` if there is none. Several values, or one that is not
+/// UTF-8, refuse the request. `kind` and `name` are for that message.
 fn only(mut values: Vec<Vec<u8>>, kind: &str, name: &str) -> Result<Option<String>> {
     let Some(value) = values.pop() else { return Ok(None) };
     match String::from_utf8(value) {

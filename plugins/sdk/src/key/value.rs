@@ -7,7 +7,8 @@ use serde_json::Value;
 
 use crate::{Part, tools};
 
-/// A longer text is hashed here, because a decision has at most 64 KiB. Changing this changes keys.
+/// A longer text is replaced by its hash, because a whole decision may have at most 64 KiB. Changing this limit
+/// changes the keys of existing plugins.
 const TEXT_BYTES_MAX: usize = 256;
 
 /// Text, an integer, bytes, a list of strings, JSON, a raw [`Part`], or an `Option` of these.
@@ -41,6 +42,7 @@ impl<T: KeyValue + ?Sized> KeyValue for &T {
 
 impl<T: KeyValue> KeyValue for Option<T> {
     fn to_part(&self) -> Part {
+        // Empty bytes stand for "no value". Real bytes are always hashed, so they never look like this.
         self.as_ref().map_or(Part::Bytes(Vec::new()), T::to_part)
     }
 
@@ -56,7 +58,8 @@ impl KeyValue for Value {
             Self::String(value) => text(value),
             Self::Bool(_) | Self::Number(_) => text(&self.to_string()),
             Self::Array(_) | Self::Object(_) => {
-                // Another crate may turn on `preserve_order`.
+                // Sort the fields, because another crate may turn on `serde_json`'s feature `preserve_order`,
+                // and the key would then depend on their order in the request.
                 let mut sorted = self.clone();
                 sorted.sort_all_objects();
                 bytes(sorted.to_string().as_bytes())
@@ -85,6 +88,7 @@ impl KeyValue for Vec<String> {
     }
 }
 
+// Implements `KeyValue` for text and bytes, which count as missing if they are empty.
 macro_rules! sequences {
     ($($type:ty => $to_part:ident),+) => {$(
         impl KeyValue for $type {
@@ -99,6 +103,7 @@ macro_rules! sequences {
     )+};
 }
 
+// Implements `KeyValue` for booleans and integers. They are written as text, so `7` equals `"7"`.
 macro_rules! scalars {
     ($($type:ty),+) => {$(
         impl KeyValue for $type {
