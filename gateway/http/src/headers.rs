@@ -47,12 +47,15 @@ pub fn is_protected(name: &HeaderName) -> bool {
 
 /// The header names that `Connection` lists as hop-by-hop.
 pub fn named_by_connection(headers: &HeaderMap) -> impl Iterator<Item = HeaderName> {
-    // The usual values, which are not header names.
+    // The two usual values are left out. `close` does not name a header. `keep-alive` does, but that header is
+    // always removed as hop-by-hop anyway.
     let is_connection_option = |option: &str| ["keep-alive", "close"].contains(&option);
     headers
         .get_all(header::CONNECTION)
         .iter()
         .filter_map(|value| value.to_str().ok())
+        // A fast path: a line that is just one of the usual values is not split. The second filter removes
+        // these values from a list, such as `keep-alive, x-foo`.
         .filter(move |value| !is_connection_option(value))
         .flat_map(|value| value.split(',').map(str::trim))
         .filter(move |option| !is_connection_option(option))

@@ -1,12 +1,15 @@
-//! The definition of an outbox table, and the indexes that a relay needs.
+//! The SQL that creates an outbox table, and the indexes that a relay needs to read it.
+//!
+//! Each column has a *default name*, such as `seq`, by which this code refers to it. The `Layout` maps it to
+//! the column's real name in the user's table. Several default names may map to the same column.
 
 use crate::database::catalog::{Index, TablePart};
 use crate::settings::Layout;
 use crate::sql::{literal, quoted};
 
-/// The SQL definition of a column, by its default name.
-pub(super) fn column_definition(usual: &str, layout: &Layout) -> String {
-    let definition = match usual {
+/// The type and constraints of the column with this default name.
+pub(super) fn column_definition(default_name: &str, layout: &Layout) -> String {
+    let definition = match default_name {
         "status" => return format!("text NOT NULL DEFAULT {}", literal(&layout.pending)),
         "id" => "uuid PRIMARY KEY DEFAULT gen_random_uuid()",
         "event_type" => "text NOT NULL DEFAULT ''",
@@ -30,7 +33,7 @@ struct NeededIndex<'a> {
 fn needed_indexes(layout: &Layout) -> [NeededIndex<'_>; 6] {
     let [pending, publishing, published, parked] = layout.statuses();
     let index = |columns: &[&str], statuses| NeededIndex {
-        columns: columns.iter().map(|usual| layout.column(usual)).collect(),
+        columns: columns.iter().map(|default_name| layout.column(default_name)).collect(),
         statuses,
     };
     [
@@ -48,6 +51,7 @@ impl NeededIndex<'_> {
     fn sql(&self, layout: &Layout) -> String {
         let name = |name: &str| shown(name, layout);
         let mut columns: Vec<String> = self.columns.iter().map(|value| name(value)).collect();
+        // If `aggregate_id` and `seq` are the same column, the index needs it only once.
         columns.dedup();
         let statuses: Vec<String> = self.statuses.iter().map(|value| literal(value)).collect();
         let columns = columns.join(", ");
@@ -64,13 +68,21 @@ impl NeededIndex<'_> {
     fn is_served_by(&self, index: &Index, layout: &Layout) -> bool {
         let status = layout.column("status");
         let mut wanted = self.columns.clone();
+        // As in `sql`: two default names may be the same column.
         wanted.dedup();
         let indexed: Vec<&str> = index.columns.iter().map(String::as_str).collect();
         match (&index.predicate, self.statuses.len()) {
+            // A full index is needed, and this is one. Further columns at its end do no harm.
             (None, 0) => indexed.starts_with(&wanted),
+            // A full index can replace a partial one for a single status, if the status is its first column.
             (None, 1) => indexed.first() == Some(&status) && indexed[1..].starts_with(&wanted),
+            // A full index is not accepted for several statuses, because it would not return their rows in one
+            // order. And a partial index cannot replace a full one.
             (None, _) | (Some(_), 0) => false,
+            // A partial index is needed, and this is one.
             (Some(predicate), _) => {
+                // A status may be a number, as in Eventuate Tram's table. PostgreSQL prints that without
+                // quotes, as in `published = 0`. It must match a whole word, so that `1` is not found in `10`.
                 let mentions = |value: &str| match value.parse::<i32>() {
                     Ok(_) => predicate
                         .split(|character: char| !character.is_alphanumeric())
@@ -88,22 +100,27 @@ impl NeededIndex<'_> {
 
 /// A column's name, quoted unless it is a default name.
 fn shown(name: &str, layout: &Layout) -> String {
-    let is_usual = layout.columns.iter().any(|(usual, _)| *usual == name);
-    if is_usual { name.to_owned() } else { quoted(name) }
+    let is_default_name = layout.columns.iter().any(|(default_name, _)| *default_name == name);
+    if is_default_name { name.to_owned() } else { quoted(name) }
 }
 
 /// The SQL that creates the table and its indexes.
 pub(crate) fn definition(table: &str, layout: &Layout) -> String {
     let mut columns = Vec::new();
-    for (place, (usual, name)) in layout.columns.iter().enumerate() {
-        if !layout.columns[..place].iter().any(|(_, earlier)| earlier == name) {
-            columns.push(format!("  {} {}", shown(name, layout), column_definition(usual, layout)));
+    for (position, (default_name, name)) in layout.columns.iter().enumerate() {
+        // A column that has several default names is declared only once, with the definition of the first.
+        if !layout.columns[..position].iter().any(|(_, earlier)| earlier == name) {
+            columns.push(format!(
+                "  {} {}",
+                shown(name, layout),
+                column_definition(default_name, layout)
+            ));
         }
     }
     columns.extend(layout.headers.iter().map(|name| format!("  {} jsonb", quoted(name))));
     columns.extend(layout.trace_context.iter().map(|name| format!("  {} text", quoted(name))));
     let mut sql = format!("CREATE TABLE {table} (\n{}\n);", columns.join(",\n"));
-    // The first one is the primary key.
+    // Skip the index on `id`, which the primary key provides.
     for index in &needed_indexes(layout)[1..] {
         sql += &format!("\nCREATE INDEX ON {table} {};", index.sql(layout));
     }

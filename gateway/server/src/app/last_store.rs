@@ -2,9 +2,13 @@
 //! `store.url` that is mistyped or missing. Retries of earlier requests would then run again, and the empty
 //! store cannot reveal the mistake.
 //!
-//! So a hidden file beside the policy, `.NAME.last-store`, records which store the policy used last. An
-//! explicit `store.url` is always obeyed, and a startup on another store than the last one gets a warning. Only
-//! for the default store, `./data`, may the gateway choose another directory:
+//! So a hidden file beside the policy, `.NAME.last-store`, records which store the policy used last. If there
+//! was such a store, the gateway warns in two cases: it has just created a new embedded store, or its embedded
+//! store has a relative path and the last store is another one that may still have records. A change to Redis,
+//! to PostgreSQL or to an existing embedded store with an absolute path gets no warning here.
+//!
+//! An explicit `store.url` is always obeyed. Only for the default store, `./data`, may the gateway choose
+//! another directory:
 //!
 //! - If the last store lies beside or above the policy, the two belong together, and a startup from another
 //!   directory uses it.
@@ -39,8 +43,11 @@ pub(super) async fn find_store(
     if let Some(opened) = open_near_policy(settings, last.as_ref(), cores).await {
         return Ok((opened, None));
     }
-    let address = last.as_ref().and_then(|last| last.instead_of_read_only(default_path(settings)?));
-    let address = address.unwrap_or_else(|| settings.address.clone());
+    // If the default store cannot be created in the working directory, use one beside the policy. This is
+    // `None` in all other cases, such as an explicit `store.url`.
+    let beside_policy =
+        last.as_ref().and_then(|last| last.instead_of_read_only(default_path(settings)?));
+    let address = beside_policy.unwrap_or_else(|| settings.address.clone());
     let settings = &StoreSettings { address, ..settings.clone() };
     let relative = relative_path(settings);
     let opened = open_store(settings, TableCreation::UnlessElsewhere, cores).await?;
@@ -54,8 +61,9 @@ pub(super) async fn find_store(
     Ok((opened, warning))
 }
 
-/// Opens the store that [`find_store`] would open. `None` if that would create an embedded store: the next start
-/// would then not say that it is new.
+/// Opens the store that [`find_store`] would open, but never creates an embedded store: it returns `None`
+/// instead. If the store were created here, the gateway's next startup would find it, and could not warn that
+/// it is new.
 pub(super) async fn find_existing_store(
     settings: &StoreSettings,
     policy: Option<&Path>,
@@ -158,12 +166,17 @@ impl LastStore {
     /// Compares the opened store with the last one, returns a warning if records may be elsewhere, and updates
     /// the hidden file. `relative` is the store's path, if that depends on the working directory.
     fn review(&self, relative: Option<&Path>, opened: &OpenStore) -> Option<String> {
-        // Releases up to 0.4.0 write no such file, so a store beside the policy counts too.
-        let beside = || {
+        // Releases up to 0.4.0 write no hidden file, so the last store may have to be guessed. If the opened
+        // store is new, and another store exists at the same relative path from the policy's directory, assume
+        // that one.
+        let store_beside_policy = || {
             let place = StoreAddress::Embedded(self.folder.join(relative?)).place();
             (opened.is_new && is_another_store(&place, relative?)).then_some(place)
         };
-        let Some(last) = self.place.clone().or_else(beside) else {
+        let Some(last) = self.place.clone().or_else(store_beside_policy) else {
+            // No earlier store is known, so this looks like the first startup: record the store, and do not
+            // warn. But if the file cannot be written, every startup will look like this, so `without_file`
+            // decides.
             return self.write(&opened.place).err().and_then(|_| without_file(relative, opened));
         };
         // If the records are in another store, the file is not updated, so that each further startup from this
@@ -207,7 +220,8 @@ fn directory(place: &str) -> Option<&Path> {
     place.strip_prefix("embedded:").map(Path::new)
 }
 
-/// Whether this place is not the embedded store `own`, and may still have records.
+/// Whether `place` is another store than the embedded one in the directory `own`, and may still have records.
+/// Redis and PostgreSQL always count, and an embedded store counts if it still exists.
 fn is_another_store(place: &str, own: &Path) -> bool {
     directory(place).is_none_or(|other| {
         is_embedded_store(other) && other.canonicalize().ok() != own.canonicalize().ok()

@@ -165,6 +165,9 @@ impl RedisStore {
 
     /// For each name, whether its record may be running or unknown.
     async fn unsettled(&self, names: &[String]) -> Result<Vec<bool>, Error> {
+        // `run_on` always passes two arguments before the call's number. This script uses neither, so both are
+        // empty. It returns one character for each name: `0` if the record is finished or gone, and otherwise
+        // `1`.
         let (script_reply, connection) =
             self.run_on(&self.scripts.unsettled, names, [&[], &[]]).await?;
         match script_reply.bytes().len() == names.len() {
@@ -197,7 +200,9 @@ impl RedisStore {
             Ok((now, stored, _)) => Ok(stored
                 .map(StoredRecord::into_record)
                 .filter(|record| filter.admits(record, now))),
-            // Skip a foreign key in our namespace.
+            // Skip the name after any `Corrupt` error, so that the whole listing does not fail. The cause is
+            // another program's key of the wrong Redis type in our namespace, or an invalid reply. A record
+            // whose bytes cannot be decoded is not an error, and is listed as unreadable.
             Err(error) if error.kind() == ErrorKind::Corrupt => Ok(None),
             Err(error) => Err(error),
         }

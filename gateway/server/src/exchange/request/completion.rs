@@ -111,6 +111,9 @@ impl CompletionGuard {
             steps: telemetry.steps(),
         };
         self.watch(&decision);
+        // `refusal_watch` warns when the gateway itself refuses much of its traffic. A credential is *blamed*
+        // if the authentication service fails for it, but works for others. That refusal is caused by one
+        // caller's credential, and must not raise the warning.
         if !telemetry.is_credential_blamed() {
             gateway.refusal_watch.request_ended(&decision);
         }
@@ -120,22 +123,34 @@ impl CompletionGuard {
         gateway.log_decision(decision, self.logged.as_deref());
     }
 
-    /// Tells the detectors about a guarded write. One that is forwarded unprotected tells them itself, because
-    /// only its response shows whether it counts.
+    /// Reports a write on a guarded route to two sources of warnings:
+    ///
+    /// - `clock_watch`, which warns if the store's clock differs from this gateway's;
+    /// - the counters of *missed* (unprotected) writes, from which `protection_watch` warns about a route that
+    ///   misses many in a row.
+    ///
+    /// A write that is forwarded unprotected is not counted here. The code that forwards it does that, because
+    /// only the upstream's response shows whether it counts as missed.
     fn watch(&self, decision: &Decision) {
         let Self { gateway, telemetry, .. } = self;
+        // `endpoint` is set only for a write that a guarded route enforces. So this returns for reads,
+        // unguarded routes and shadow mode.
         let (Some(endpoint), Some(route)) = (telemetry.endpoint(), telemetry.route()) else {
             return;
         };
+        // A fence is the store's time at the reservation, so it shows the store's clock without another call.
         if let Some(fence) = decision.fence {
             gateway.clock_watch.observe(fence, decision.at, decision.took);
         }
+        // A request has an identity once its key and caller were found, so the route has protected this write.
+        // `end_run` then resets the count of consecutive missed writes.
         if let Some(metrics) = telemetry.metrics().filter(|_| decision.identity.is_some()) {
             metrics.missed.end_run();
         } else if decision.outcome == Outcome::Invalid
             && let Some((reason, guard)) = decision.reason.zip(route.guard.as_ref())
             && let Some(why) = miss_for(reason, &decision.attributes, guard)
         {
+            // The write was refused, for example because it had no key or no caller.
             gateway.write_missed(&route.operation, endpoint, why);
         }
     }

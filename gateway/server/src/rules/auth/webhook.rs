@@ -48,14 +48,14 @@ impl Verifier {
     /// The error has the position of a secret in the list, and the rule that it breaks. It does not
     /// repeat the name, because somebody may have written the secret itself there.
     pub(crate) fn load(verify: &Verify, secrets: &Secrets) -> Result<Self, (usize, &'static str)> {
-        let key = |name: &String| {
+        let load_key = |name: &String| {
             let secret = secrets.named.get(name).ok_or(
                 "is not the name of a secret. For the name \"abc\", set ONCEGATE_SECRETS__ABC. A running gateway needs a restart to read a new secret",
             )?;
             key(&verify.scheme, secret.expose())
         };
         let keys = verify.secrets.iter().enumerate();
-        let keys = keys.map(|(index, name)| key(name).map_err(|rule| (index, rule)));
+        let keys = keys.map(|(index, name)| load_key(name).map_err(|rule| (index, rule)));
         let keys = keys.collect::<Result<_, _>>()?;
         Ok(Self { scheme: verify.scheme.clone(), keys, tolerance: verify.tolerance })
     }
@@ -97,7 +97,9 @@ impl Verifier {
     }
 }
 
-/// Standard Webhooks encodes its secret. The others use the text itself, Stripe with its `whsec_`.
+/// Makes the HMAC key from a secret. In Standard Webhooks, the secret is `whsec_` followed by the key in
+/// base64. All other senders use the secret's text itself as the key. Stripe's secrets begin with `whsec_` too,
+/// but there the prefix is part of the key, and nothing is decoded.
 fn key(scheme: &SignatureScheme, secret: &str) -> Result<Hmac<Sha256>, &'static str> {
     const NOT_STANDARD: &str =
         "names a secret that is not of the style `standard`: it must be `whsec_` and base64";

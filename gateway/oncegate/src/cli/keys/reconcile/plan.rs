@@ -116,7 +116,9 @@ impl<'a> Plan<'a> {
 /// the file then does not show which of them ran.
 fn sharing_of(records: &[&Record]) -> Option<Why> {
     let first = records.first()?;
-    // A retry that has taken a record over is another execution of the same request.
+    // The records belong to different requests only if both their executions and their identities differ. One
+    // execution can have several identities, under old and new key settings. And one identity can have several
+    // executions, because a retry that takes a record over is a new execution of the same request.
     let is_shared = records.iter().any(|record| record.execution != first.execution)
         && records.iter().any(|record| record.identity != first.identity);
     is_shared.then(|| match records.iter().all(|record| record.operation == first.operation) {
@@ -158,9 +160,13 @@ fn decide(
     }
     doubt.map_or(Action::NeverHappened, |doubt| {
         Action::Leave(match doubt {
+            // `Range::doubt` compares the record with its own fence, so this can only mean that it has no
+            // fence, which is the case for an unreadable record.
             Doubt::MovedOn => Why::Unreadable,
             Doubt::NoLabel => Why::NoLabel,
             Doubt::NotSent => Why::NotForwarded,
+            // For a file, this means that no guarded route of the gateway's current policy has the operation,
+            // so its upstream timeout is not known. The report has no separate reason for that case.
             Doubt::PolicyChanged => Why::OtherOperation,
             Doubt::MayBeRepeated => Why::MayBeRepeated,
             Doubt::OutsideRange => Why::OutsideRange,
