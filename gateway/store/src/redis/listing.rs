@@ -22,7 +22,7 @@ use super::server_mark::ServerMark;
 use super::{RedisStore, discard};
 use crate::listing::{Bounds, Listing};
 use crate::record::StoredRecord;
-use crate::{Error, ErrorKind, ScanFilter};
+use crate::{Certainty, Error, ErrorKind, ScanFilter};
 
 /// The largest `COUNT` of one `SCAN`.
 const SCAN_STEP: usize = 1000;
@@ -200,10 +200,14 @@ impl RedisStore {
             Ok((now, stored, _)) => Ok(stored
                 .map(StoredRecord::into_record)
                 .filter(|record| filter.admits(record, now))),
-            // Skip the name after any `Corrupt` error, so that the whole listing does not fail. The cause is
-            // another program's key of the wrong Redis type in our namespace, or an invalid reply. A record
-            // whose bytes cannot be decoded is not an error, and is listed as unreadable.
-            Err(error) if error.kind() == ErrorKind::Corrupt => Ok(None),
+            // Redis has refused the read, because another program has a key of the wrong type in our namespace.
+            // That is no record. An invalid reply is `Corrupt` too, but it may hide a record, so the listing fails.
+            Err(error)
+                if error.kind() == ErrorKind::Corrupt
+                    && error.certainty() == Certainty::NotApplied =>
+            {
+                Ok(None)
+            }
             Err(error) => Err(error),
         }
     }
