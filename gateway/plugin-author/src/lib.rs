@@ -1,7 +1,8 @@
 //! `oncegate plugin`: the commands for authors of plugins.
 //!
 //! They run a plugin through the plugin host alone. From the server they take only how a policy
-//! limits a plugin, and how it finds the record of a request.
+//! limits a plugin, how it finds the record of a request, and the directory and file names under which
+//! earlier builds of a plugin are kept (`carry_over`).
 
 pub mod captured;
 mod checks;

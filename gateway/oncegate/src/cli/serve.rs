@@ -120,8 +120,8 @@ pub(super) async fn run(serve: Serve) -> Result<(), Failure> {
     Ok(())
 }
 
-/// With `--upstream`, the policy is generated from the options. This makes its errors name the option that the
-/// user gave, instead of a field of that policy.
+/// With `--upstream`, the policy is generated from the options. This makes errors about `--upstream-timeout` and
+/// `--max-body` name the option, instead of its field in that policy. All other errors stay as they are.
 fn name_options(problems: Problems) -> Problems {
     let renamed = problems.iter().map(|problem| {
         let field = match problem.field.as_str() {

@@ -25,7 +25,7 @@ pub(crate) const HEADERS_MAX: usize = 32;
 const TEXT_BYTES_MAX: usize = 1024;
 
 /// A contract may not write headers with these prefixes. They describe the body, or belong to CORS, gRPC, a proxy,
-/// cookies or the gateway itself.
+/// cookies or the gateway itself. The one exception is `idempotency-key`, which presets such as Stripe's echo.
 const RESERVED_PREFIXES: [&str; 7] =
     ["access-control-", "content-", "grpc-", "idempotency-", "idempotent-", "proxy-", "set-cookie"];
 

@@ -77,6 +77,10 @@ const TIMEOUT_STATUSES: &[u16] = &[408, 503];
 const REFUSAL_STATUSES: &[u16] = &[407, 411, 426, 428, 431, 511];
 
 /// What a response shows in addition to its status.
+///
+/// `Delivery::NotSent`, `asks_for_retry` (for a 408 or 503 only) and `demand` are evidence that the request did not
+/// run. The other two point the opposite way: with `may_be_timeout`, a 408 or 503 needs such evidence to free the key,
+/// and with `Delivery::MayHaveRun`, no status frees it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Evidence {
     /// Whether the request was sent, if a proxy or a timeout handler made the response.
@@ -105,7 +109,8 @@ pub struct SettleTable {
     /// Whether final responses are stored. If not, a completed operation leaves a tombstone: a record without a
     /// response.
     pub keep: bool,
-    /// Whether a 408 or 503 frees the key only with [`Evidence`].
+    /// Whether a 408 or 503 that the route does not list frees the key only with [`Evidence`] that the request did
+    /// not run: `Delivery::NotSent`, `asks_for_retry` or `demand`. Without any of these, its outcome is then unknown.
     pub require_evidence: bool,
     /// Whether 407, 411, 426, 428, 431 and 511 free the key by their status alone.
     pub release_refusals: bool,
@@ -141,6 +146,9 @@ impl SettleTable {
         let judgement = configured.unwrap_or_else(|| self.by_default(status, evidence));
         match evidence.delivery {
             Some(Delivery::MayHaveRun) => judgement.without_release(),
+            // `NotSent` frees a key that would otherwise be unknown, as after a proxy's 502. It overrides neither the
+            // route's lists nor a status that is final by default, so a 404 is stored even with `NotSent`. Only
+            // `Proxy-Status` can cause that case: the known error pages that prove `NotSent` all have a 5xx status.
             Some(Delivery::NotSent) if configured.is_none() && judgement != Judgement::Store => {
                 Judgement::Release(Proof::ProxyAnswer)
             }
@@ -156,6 +164,9 @@ impl SettleTable {
         }
         match self.judge(status.http(), evidence) {
             _ if status == RpcStatus::CANCELLED => Judgement::Unknown,
+            // The key is freed either way; only the proof in the log changes. These two proofs are defined by HTTP
+            // statuses, and `RpcStatus` is their counterpart: UNAUTHENTICATED, for example, or UNAVAILABLE that asks
+            // for a retry. The other proofs rest on other assumptions, such as the route's list, and keep their names.
             Judgement::Release(Proof::DefaultStatus | Proof::RetryAfter) => {
                 Judgement::Release(Proof::RpcStatus)
             }

@@ -40,9 +40,9 @@ pub const REPLAY_DROP_DEFAULT: &[&str] = &[
     "x-rate-limit-*",
 ];
 
-/// The names of the request id headers of known vendors, as prefix and suffix. Replays always omit these. A
-/// general pattern such as `*-request-id` could also match a part of the result, such as `x-refund-request-id`,
-/// so only edition 2 adds such patterns.
+/// The names of the request id headers of known vendors, as prefix and suffix. In every edition, a replay omits
+/// these unless the route lists them in `replay_keep`. A general pattern such as `*-request-id` could also match a
+/// part of the result, such as `x-refund-request-id`, so only edition 2 adds such patterns.
 const VENDOR_IDS: &[(&str, &str)] = &[
     ("x-ms-", "request-id"),
     ("x-amz", "request-id"),
@@ -174,6 +174,7 @@ impl ReplayDrop {
 
 fn is_vendor_id_or_rate_limit(name: &str) -> bool {
     VENDOR_IDS.iter().any(|(prefix, suffix)| name.starts_with(prefix) && name.ends_with(suffix))
+        // Every rate limit header has "limit" in its name. Other names skip `is_rate_limit`, which allocates.
         || name.contains("limit") && is_rate_limit(name)
 }
 
@@ -182,6 +183,7 @@ fn is_vendor_id_or_rate_limit(name: &str) -> bool {
 fn is_rate_limit(name: &str) -> bool {
     let words = format!("-{}-", name.strip_prefix("x-").unwrap_or(name));
     let mut found = RATE_LIMIT_WORDS.iter().filter_map(|word| words.split_once(word));
+    // Shopify's `x-shopify-shop-api-call-limit` reports a rate limit, but has none of the `RATE_LIMIT_WORDS`.
     name.ends_with("-api-call-limit")
         || found.any(|(vendor, rest)| {
             vendor.is_empty() || rest.split('-').any(|word| RATE_LIMIT_MEASURES.contains(&word))

@@ -1,6 +1,7 @@
 //! The outcome of each request, for the access log and for `GET /decisions`.
 //!
-//! A decision holds no key, path, query, header or body, so none of them can leak.
+//! The gateway puts no key, path, query, header or body into a decision, so that they do not leak. But `attributes`
+//! holds text that a plugin chooses, so the plugin's author must keep keys, credentials and bodies out of it.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

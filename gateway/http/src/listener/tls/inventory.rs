@@ -1,7 +1,10 @@
 //! Decides which TLS certificates the listener serves, as their files change.
 //!
-//! A renewed certificate replaces the old one only if it can be used. Otherwise the old one stays in use,
-//! and the reason is kept for operators. The same holds for the CA file that verifies clients.
+//! If the new files of a certificate cannot be loaded, the old certificate stays in use, and the reason is kept for
+//! operators. The same holds for the CA file that verifies clients.
+//!
+//! A new certificate that has expired, or is not valid yet, is held back in the same way, but only while the old one
+//! is valid. If there is no valid old one, the new one is served, and an error is logged.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

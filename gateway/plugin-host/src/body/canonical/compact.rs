@@ -35,8 +35,9 @@ pub(super) enum Kind {
     Digest(Flaw),
     /// A number, as it was written.
     Number,
-    /// The position of a large object in the buffer `moved`, where `members` has sorted it. Such tokens exist only
-    /// while the document is being written.
+    /// The position of a large object in a second buffer, which the functions here get as `moved`. `members.rs` sorts
+    /// an object's fields into that buffer, and leaves a large object there, so that the objects around it do not copy
+    /// it again. Such tokens exist only while the document is being written: `inline_moved` then replaces them.
     Moved,
 }
 
@@ -91,6 +92,8 @@ impl<'a> Text<'a> {
     pub(super) fn children(self) -> impl Iterator<Item = Range<usize>> {
         let mut start = 1;
         std::iter::from_fn(move || {
+            // Another child needs at least one byte before the closing bracket. If there is none, as in `[]` or after
+            // the last child, `?` ends the iteration.
             let child = start..(start + 1 < self.0.len()).then(|| end_of_child(self.0, start))?;
             start = child.end + 1;
             Some(child)
@@ -186,6 +189,8 @@ pub(super) fn opaque_array<'a>(
     values: impl Iterator<Item = &'a [u8]> + Clone,
     moved: &[u8],
 ) -> (Kind, Vec<u8>) {
+    // `array` yields the pieces of the array's text without copying them: `[`, a value, `,`, a value, ..., `]`.
+    // `zip` pairs each value with the separator before it, and `flat_map` turns each pair into two pieces.
     let separators = [&b"["[..]].into_iter().chain(std::iter::repeat(&b","[..]));
     let array = separators.zip(values).flat_map(<[_; 2]>::from).chain([&b"]"[..]]);
     if array.clone().map(<[u8]>::len).sum::<usize>() <= PAYLOAD_BYTES_MAX {
@@ -219,6 +224,9 @@ pub(super) fn inline_moved(text: &[u8], moved: &[u8], out: &mut Vec<u8>) {
 
 /// Whether two compact texts have the same canonical text.
 pub(super) fn is_same(left: &[u8], right: &[u8], moved: &[u8]) -> bool {
+    // A token can stand for the same text as other bytes do, as with `1e20` and its 21 digits. So texts with tokens
+    // are compared by the digests of their expansions, which need no buffer. `digest` requires a flaw as a prefix. Any
+    // flaw would do, because both sides get the same one, and these digests are not kept.
     let digest_of = |text| digest(Flaw::Repeated, |sink| expand(text, moved, sink));
     left == right
         || (left.contains(&MARK) || right.contains(&MARK)) && digest_of(left) == digest_of(right)

@@ -88,6 +88,7 @@ pub(super) fn content(mut text: &[u8]) -> impl Iterator<Item = u8> {
     std::iter::from_fn(move || {
         let (byte, length) = match text {
             [] | [b'"', ..] => return None,
+            // Canonical text uses `\u` only for control characters, so the code unit fits in one byte.
             [b'\\', b'u', ..] => (code_unit(text)? as u8, 6),
             [b'\\', letter, ..] => {
                 (SHORT_ESCAPES.iter().find(|(_, escape)| escape == letter)?.0, 2)
@@ -128,7 +129,10 @@ pub(super) fn sort_key(name: &[u8]) -> u64 {
 pub(super) fn short_sort_key(window: &StringWindow, length: usize) -> Option<u64> {
     let word = word_at(window, 1)?;
     let content = length - 2;
+    // The first byte of the name is the lowest byte of `word`. Clear the closing quote and the bytes after it.
     let key = if content < 8 { word & ((1 << (8 * content)) - 1) } else { word };
+    // A byte with its high bit set is not ASCII, and may need `rank`. The swap makes the first byte the most
+    // significant one, as in `sort_key`.
     (key & HIGH_BITS == 0).then_some(key.swap_bytes())
 }
 
@@ -150,6 +154,8 @@ fn first_special(word: u64) -> Option<usize> {
     // With bit 1 flipped, the quote is 0x20, and so follows the control characters.
     let quote_or_control = (word ^ (ONES * 2)).wrapping_sub(ONES * 0x21);
     let backslash = (word ^ (ONES * b'\\' as u64)).wrapping_sub(ONES);
+    // `!word` excludes the bytes that are not ASCII, whose high bit was set before the subtraction. The lowest bit
+    // that remains is in the first special byte, because the word is little-endian.
     match (quote_or_control | backslash) & !word & HIGH_BITS {
         0 => None,
         found => Some(found.trailing_zeros() as usize / 8),
