@@ -176,12 +176,35 @@ fn library(available: &[Export], rng: &mut Rng) -> Option<Vec<u8>> {
     Some(module.to_bytes())
 }
 
+/// A module whose functions return what its passive segments hold. `wasm-smith` hardly ever reads such a segment, so
+/// it would not notice if linking mixed up their indices.
+fn library_with_segments(rng: &mut Rng) -> Vec<u8> {
+    let data: String = rng.bytes(8).iter().map(|byte| format!("\\{byte:02x}")).collect();
+    let value = rng.below(1_000_000);
+    let text = format!(
+        r#"(module
+          (memory 1 1) (data $data "{data}")
+          (table 1 1 funcref) (elem $element func $value)
+          (func $value (result i64) i64.const {value})
+          (func (export "data") (result i64)
+            (memory.init $data (i32.const 0) (i32.const 0) (i32.const 8))
+            (i64.load (i32.const 0)))
+          (func (export "element") (result i64)
+            (table.init $element (i32.const 0) (i32.const 0) (i32.const 1))
+            (call_indirect (result i64) (i32.const 0))))"#
+    );
+    wat::parse_str(text).expect("valid text")
+}
+
 /// A component, and the number of its functions `probe0`, `probe1` and so on.
 fn group(rng: &mut Rng) -> Option<(Vec<u8>, usize)> {
     let mut modules = Vec::new();
     let mut exports = Vec::new();
     for number in 0..2 + rng.below(MODULES_MAX - 1) {
-        let module = library(&exports, rng)?;
+        let module = match rng.below(5) {
+            0 => library_with_segments(rng),
+            _ => library(&exports, rng)?,
+        };
         exports.extend(exports_of(&module, number));
         modules.push(module);
     }
