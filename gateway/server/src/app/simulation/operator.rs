@@ -135,15 +135,14 @@ impl World<'_> {
         };
         self.tally.count(format!("advice of status: {}", problem.code));
         self.log(format!("gateway {member} reports {}: {}", problem.code, problem.evidence));
+        let at_risk = self.send_from_old_clients(random).await?;
         self.overlap(Against::Gateway(member)).await?;
         self.deploy_as(member, Way::Reload).await?;
-        match self.members[member].node.overlap_problems().pop() {
-            Some(problem) => {
-                Err(self
-                    .fail(Fault::DeadEnd, format!("status still reports: {}", problem.evidence)))
-            }
-            None => Ok(()),
+        if let Some(problem) = self.members[member].node.overlap_problems().pop() {
+            let why = format!("status still reports: {}", problem.evidence);
+            return Err(self.fail(Fault::DeadEnd, why));
         }
+        self.retry_all(at_risk, random).await
     }
 
     pub(super) async fn tidy(&mut self, random: &mut Random) -> Result<(), End> {

@@ -1,13 +1,14 @@
 //! Runs the steps of one history: holds its gateways, store and clock, sends its requests, and asks the model about each.
 
 use std::fmt::Write as _;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use http_body_util::BodyExt as _;
 use oncegate_core::Timestamp;
 use oncegate_operations::{
-    Attempt, Endpoint, Fault, History, OldRule, Outcome, Request, Seconds, Verdict, judge,
+    Attempt, Endpoint, Fault, History, OldRule, Outcome, Policy, Request, Seconds, Verdict, judge,
 };
 use oncegate_store::internal::metadata_names::POLICY_HISTORY;
 use oncegate_store::{Clock, MemoryStore, Store as _};
@@ -32,6 +33,8 @@ pub(super) const DAY: Seconds = 24 * HOUR;
 const BEGINNING: Seconds = 1_893_456_000;
 /// The manual allows a day for a roll-out.
 const ROLL_OUT_MAX: Seconds = 20 * HOUR;
+/// Among this many random requests, the simulation looks for those that only an old rule protects.
+const OLD_CLIENTS_TRIED: usize = 64;
 const WAITS: [Seconds; 9] =
     [MINUTE, 15 * MINUTE, 15 * MINUTE, 2 * HOUR, 2 * HOUR, 20 * HOUR, 2 * DAY, 5 * DAY, 30 * DAY];
 
@@ -129,8 +132,7 @@ impl<'a> World<'a> {
 
     async fn take(&mut self, step: Step) -> Result<(), End> {
         let random = &mut Random::new(step.seed);
-        // It is even, because a request also uses the next number.
-        let number = (step.seed % 500_000_000) as u32 * 2;
+        let number = request_number(step.seed);
         match step.kind {
             StepKind::Begin => self.begin(random).await,
             StepKind::Change => self.change(random).await,
@@ -174,15 +176,53 @@ impl<'a> World<'a> {
     fn request_with_a_route(&self, number: u32, random: &mut Random) -> Request {
         let policy = self.file.policy();
         let tried: Vec<Request> = (0..16).map(|_| clients::new_request(number, random)).collect();
-        let guard_of = |request: &Request| policy.route_for(request.endpoint)?.guard.as_ref();
-        let needs_overlap = |request: &&Request| {
-            guard_of(request).is_some_and(|guard| !guard.rule.protects(request))
-                && (overlaps_for(&self.members[0].node, request).iter())
-                    .any(|old| old.rule.protects(request))
-        };
+        let needs_overlap = |request: &&Request| self.needs_overlap(&policy, request);
         let of_old_client = random.chance(40).then(|| tried.iter().find(needs_overlap)).flatten();
         let routed = tried[..4].iter().find(|request| policy.route_for(request.endpoint).is_some());
         *of_old_client.or(routed).unwrap_or(&tried[0])
+    }
+
+    /// Whether only an old rule protects the request.
+    fn needs_overlap(&self, policy: &Policy, request: &Request) -> bool {
+        let guard = policy.route_for(request.endpoint).and_then(|route| route.guard.as_ref());
+        guard.is_some_and(|guard| !guard.rule.protects(request))
+            && (overlaps_for(&self.members[0].node, request).iter())
+                .any(|old| old.rule.protects(request))
+    }
+
+    /// Sends new requests that only an old rule protects, each to another endpoint. These are the requests that the
+    /// correction of an overlap can harm, and too few of them come by chance. Returns their positions.
+    pub(super) async fn send_from_old_clients(
+        &mut self,
+        random: &mut Random,
+    ) -> Result<Range<usize>, End> {
+        let policy = self.file.policy();
+        let first = self.history.attempts.len();
+        for _ in 0..OLD_CLIENTS_TRIED {
+            let number = request_number(random.number());
+            let request = clients::new_request(number, random);
+            let mut sent = self.history.attempts[first..].iter();
+            let is_other_endpoint = sent.all(|other| other.request.endpoint != request.endpoint);
+            if is_other_endpoint && self.needs_overlap(&policy, &request) {
+                self.tally.count("new request: of an old client, before advice is followed");
+                let what = format!("new: {}", clients::describe(&request));
+                self.send(number, request, what, random).await?;
+            }
+        }
+        Ok(first..self.history.attempts.len())
+    }
+
+    /// Repeats the attempts at these positions exactly.
+    pub(super) async fn retry_all(
+        &mut self,
+        positions: Range<usize>,
+        random: &mut Random,
+    ) -> Result<(), End> {
+        for position in positions {
+            let Attempt { operation, request, .. } = self.history.attempts[position];
+            self.send(operation, request, format!("retry of #{position}"), random).await?;
+        }
+        Ok(())
     }
 
     /// The position of an attempt that has run. Recent ones are preferred, because their records are alive.
@@ -326,6 +366,11 @@ impl<'a> World<'a> {
         self.log(format!("FAULT: {fault:?}: {why}"));
         End::Failed(Failure { fault })
     }
+}
+
+/// The number of a new operation. It is even, because a request also uses the next number.
+fn request_number(seed: u64) -> u32 {
+    (seed % 500_000_000) as u32 * 2
 }
 
 /// `said` is the response's `Idempotency-Status`. `None` for a response that no request should get here.
