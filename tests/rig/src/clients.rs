@@ -71,7 +71,8 @@ pub struct Clients {
 
 /// Clients that place one new payment after the other.
 pub struct Shoppers {
-    ended: Arc<AtomicUsize>,
+    /// How many new orders of each shopper have ended.
+    ended: Vec<Arc<AtomicUsize>>,
     enough: Gate,
     tasks: JoinSet<()>,
 }
@@ -117,8 +118,9 @@ impl Clients {
         first: usize,
         pause: Duration,
     ) -> Shoppers {
-        let (ended, enough) = (Arc::new(AtomicUsize::new(0)), Gate::new());
-        let shop = |first: usize| {
+        let ended: Vec<Arc<AtomicUsize>> = (0..count).map(|_| Arc::default()).collect();
+        let enough = Gate::new();
+        let shop = |(first, ended): (usize, &Arc<AtomicUsize>)| {
             let (clients, ended, enough) = (self.clone(), ended.clone(), enough.clone());
             async move {
                 for number in (first..).step_by(count) {
@@ -131,7 +133,7 @@ impl Clients {
                 }
             }
         };
-        let tasks = (first..first + count).map(shop).collect();
+        let tasks = (first..).zip(&ended).map(shop).collect();
         Shoppers { ended, enough, tasks }
     }
 
@@ -218,9 +220,20 @@ impl Clients {
 impl Shoppers {
     /// Waits until so many more new orders have ended.
     pub async fn until_more(&self, orders: usize) {
-        let ended = || self.ended.load(Ordering::Relaxed);
+        let ended = || self.counts().sum::<usize>();
         let enough = ended() + orders;
         until("answers to new orders", async || (ended() >= enough).then_some(())).await;
+    }
+
+    /// Waits until each shopper has ended a new order.
+    pub async fn until_each_has_more(&self) {
+        let before: Vec<usize> = self.counts().collect();
+        let has_more = || self.counts().zip(&before).all(|(now, before)| now > *before);
+        until("a response for each shopper", async || has_more().then_some(())).await;
+    }
+
+    fn counts(&self) -> impl Iterator<Item = usize> {
+        self.ended.iter().map(|ended| ended.load(Ordering::Relaxed))
     }
 
     /// Lets each finish its order.

@@ -47,6 +47,9 @@ pub async fn run(count: usize, setup: Setup) -> Result<Verdict> {
             shoppers.until_more(CLIENTS + 1).await;
             println!("failover {number}: {how:?}; served again after {:.1?}", began.elapsed());
             block_in_place(|| store.recover());
+            // A gateway retries the release of an unsent request every two seconds. If failovers followed each other
+            // faster than that, it could miss the store each time, until the lease has ended.
+            shoppers.until_each_has_more().await;
         }
         shoppers.until_more(OPERATIONS_BETWEEN).await;
         shoppers.stop().await;
