@@ -58,7 +58,7 @@ pub(crate) fn program() -> Result<PathBuf> {
     env::var_os("ONCEGATE_BIN").map_or_else(|| sibling_program("oncegate"), |path| Ok(path.into()))
 }
 
-/// The binary of an earlier release: the package of 0.4.0 for P26, or the installed 0.5.0 for I4.
+/// The binary of the previous release: its package for P26, or the installed one for I4.
 pub(crate) fn baseline() -> Result<PathBuf> {
     let path = env::var_os("ONCEGATE_BASELINE_BIN");
     Ok(path.context("set ONCEGATE_BASELINE_BIN to the binary of an earlier release")?.into())
