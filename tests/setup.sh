@@ -215,8 +215,12 @@ from_source() { # package, advice
 python_packages() { # requirements file, folder for the environment
   if cmp -s "$1" "$2/requirements.txt"; then return; fi
   say "installing $1 in $2"
+  # A file with hashes lists every dependency. When pip 23.2 resolves them again, it ignores the pinned version of one
+  # that has an extra, such as pyjwt[crypto], and fails as soon as a newer version exists.
+  local options=(--quiet --disable-pip-version-check)
+  if grep -q -e --hash= "$1"; then options+=(--no-deps); fi
   python3 -m venv --clear "$2" &&
-    "$2/bin/pip" install --quiet --disable-pip-version-check -r "$1" >&2 &&
+    "$2/bin/pip" install "${options[@]}" -r "$1" >&2 &&
     cp "$1" "$2/requirements.txt"
 }
 
