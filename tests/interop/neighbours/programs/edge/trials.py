@@ -22,6 +22,8 @@ from pathlib import Path
 from socketserver import ForkingMixIn
 
 DOCS = Path(__file__).resolve().parents[5] / "docs/operations"
+# Where tests/setup.sh installs the programs that Debian lacks, such as Traefik.
+INSTALLED = Path(__file__).resolve().parents[5] / "target/neighbours/bin"
 HOST, NAME = "127.0.0.1", "api.example.com"
 TIMEOUT_S = 60
 UPLOAD_BYTES = 32 << 20
@@ -104,7 +106,7 @@ class Site(ExitStack):
         super().__init__()
         self.oncegate, self.port, self.gateway_port = oncegate, free_port(), free_port()
         self.directory = Path(self.enter_context(tempfile.TemporaryDirectory()))
-        self.env = {"PATH": os.environ["PATH"] + ":/usr/sbin", "HOME": str(self.directory)}
+        self.env = {"PATH": f"{INSTALLED}:{os.environ['PATH']}:/usr/sbin", "HOME": str(self.directory)}
         self.serve(ThreadingHTTPServer((HOST, 0), Api))
         self.run(
             "openssl req -x509 -newkey rsa:2048 -nodes -keyout privkey.pem -out fullchain.pem -subj /CN=trial "
