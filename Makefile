@@ -243,6 +243,10 @@ events: setup-events build-events
 events-mistakes: setup-events build-events
 	@$(BUILT)/events mistakes
 
+# Checks that `oncegate-events` compiles without its Kafka client.
+events-without-kafka: setup-run
+	$(CARGO) check --locked --package oncegate-events --no-default-features
+
 # A shop whose orders become charges, with PostgreSQL and Kafka, while things break; prints lines to paste.
 events-demo: setup-events build-events
 	@$(BUILT)/events demo
