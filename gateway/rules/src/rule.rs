@@ -184,6 +184,8 @@ impl Rule {
     /// Whether it may find a record that the `old` rule has stored with another fingerprint. The keys and scopes of
     /// the two rules need not be equal for that: two plugins can find the same key, and two scopes can use the same
     /// entry of `scope_fallback`.
+    ///
+    /// `Route::use_of` in the crate `policy` decides the same for the request path, and the two must agree.
     pub(crate) fn needs_fingerprint_of(&self, old: &Self) -> bool {
         let has_fallback = !self.fallback().is_empty() || !old.fallback().is_empty();
         self.has_changed(old, Part::Fingerprint)
