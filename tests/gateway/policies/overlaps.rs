@@ -10,7 +10,9 @@ use oncegate_test_support::operator::CommandOutput;
 use oncegate_test_support::policy::{OPERATION, PAYMENTS};
 use oncegate_test_support::wait::until;
 use oncegate_test_support::world::{KEY, payment};
-use oncegate_test_support::{Gateway, Policy, Request, Route, Store, StoreKind, Upstream, guests};
+use oncegate_test_support::{
+    Gateway, Policy, Reply, Request, Route, Store, StoreKind, Upstream, guests,
+};
 use serde_json::json;
 
 use super::policy_file;
@@ -231,6 +233,31 @@ async fn an_ended_overlap_with_another_key_still_compares_its_records_by_its_fin
     let by_json = route().set("fingerprint", "{ mode = \"json\" }").set("overlap", &overlap);
     let launch = Launch::new(&store, policy(by_json)).argument("--forget-earlier-keys");
     launch.start().await.send(pay()).await.is_replay_of(first.is_fresh(201));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_authenticator_of_an_overlap_is_called_only_until_the_overlap_ends() {
+    let (upstream, sessions) = (Upstream::start().await, Upstream::start().await);
+    sessions.always(|_| Reply::status(204).header("X-Account", "ana"));
+    let auth = "[auth.earlier]\n\
+                forward = { upstream = \"sessions\", path = \"/\", principal = \"X-Account\" }\n";
+    let minute = Duration::from_secs(60);
+    for (until, calls) in [(SystemTime::now() - minute, 0), (SystemTime::now() + 60 * minute, 1)] {
+        // With a fallback and another fingerprint, the overlap is still in use after its end.
+        let overlap = format!(
+            "{{ until = {:?}, scope = {{ auth = \"earlier\" }}, scope_fallback = \"X-Caller\", \
+             fingerprint = {{ mode = \"raw\" }} }}",
+            utc(until)
+        );
+        let route = route().scope_header("X-Caller").set("fingerprint", "{ mode = \"json\" }");
+        let policy = Policy::with(&upstream).upstream("sessions", &[&sessions.url()]).section(auth);
+        let store = Store::start(StoreKind::Embedded);
+        let gateway = Gateway::start(&store, policy.route(route.set("overlap", &overlap))).await;
+
+        let pay = payment(KEY).header("X-Caller", "ana").header("Authorization", "Bearer t");
+        gateway.send(pay).await.is_fresh(201);
+        assert_eq!(sessions.runs(), calls);
+    }
 }
 
 #[test]

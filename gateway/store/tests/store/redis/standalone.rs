@@ -1,9 +1,12 @@
 //! The conformance clauses on a standalone Redis, and behaviour that is specific to Redis.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use oncegate_core::*;
 use oncegate_store::{Certainty, ErrorKind, REDIS_CONFIG_RIGHTS, RedisConfig, ScanFilter, Store};
+use oncegate_test_support::proxy::{FaultProxy, Filter, Network};
 use oncegate_test_support::redis::RedisServer;
 
 use crate::support;
@@ -148,6 +151,37 @@ async fn a_key_of_another_redis_type_is_unknown() {
     // The connection and listings still work.
     proceed(&store, &id(2), 1).await;
     assert_eq!(store.scan(10, ScanFilter::All).await.expect("a listing").len(), 1);
+}
+
+#[tokio::test]
+async fn a_listing_fails_if_the_reply_for_a_record_is_invalid() {
+    const BEFORE_DIGEST: &[u8] = b"EVALSHA\r\n$40\r\n";
+    let server = RedisServer::start();
+    // This script's reply begins with the number of the call, but the rest is too short.
+    let wrong_script = server.cli(&["SCRIPT", "LOAD", "return ARGV[3] .. 'x'"]);
+    let is_faulty = Arc::new(AtomicBool::new(false));
+    let shared = Arc::clone(&is_faulty);
+    let filter = move || -> Filter {
+        let (is_faulty, wrong_script) = (Arc::clone(&shared), wrong_script.clone());
+        Box::new(move |_, bytes| {
+            let find = |text: &[u8]| bytes.windows(text.len()).position(|part| part == text);
+            if is_faulty.load(Ordering::SeqCst) && find(redis_name(&id(1)).as_bytes()).is_some() {
+                let digest = find(BEFORE_DIGEST)? + BEFORE_DIGEST.len();
+                bytes[digest..][..wrong_script.len()].copy_from_slice(wrong_script.as_bytes());
+            }
+            None
+        })
+    };
+    let network = Network { filter: Some(Box::new(filter)), ..Network::default() };
+    let proxy = FaultProxy::start_with(server.address(), network);
+    let url = format!("redis://{}/0", proxy.address());
+    let store = redis_store(RedisConfig { url, ..redis_config(&server) }).await;
+    proceed(&store, &id(1), 1).await;
+    assert_eq!(store.scan(10, ScanFilter::All).await.expect("a listing").len(), 1);
+
+    is_faulty.store(true, Ordering::SeqCst);
+    let error = store.scan(10, ScanFilter::All).await.expect_err("the record was not read");
+    assert_eq!(error.kind(), ErrorKind::Corrupt);
 }
 
 #[tokio::test]
