@@ -203,14 +203,22 @@ impl Oracle {
             let is_removed = is_unguarded(first) || is_unguarded(attempt);
             return Ok(is_removed.then_some("exception, a guard was removed"));
         }
-        if outlives_old_retention(first, attempt) {
-            return Ok(Some("exception, an old rule had the longer retention of its new route"));
-        }
-        let (one, other) = (&first.write.endpoint, &attempt.write.endpoint);
-        if one.is_at(other) || matches!(attempt.outcome, Outcome::Refused(..)) {
+        if matches!(attempt.outcome, Outcome::Refused(..)) {
             return Ok(None);
         }
+        let (one, other) = (&first.write.endpoint, &attempt.write.endpoint);
+        let is_same_endpoint = one.is_at(other);
         let (one, other) = (self.operations(site, one).await?, self.operations(site, other).await?);
+        // At another endpoint of the same operation, the record is found too, but must not be replayed.
+        let has_same_record = |policy: usize| {
+            is_same_endpoint || attempt.outcome == Outcome::Mismatch && one[policy] == other[policy]
+        };
+        if outlives_old_retention(first, attempt, has_same_record) {
+            return Ok(Some("exception, an old rule had the longer retention of its new route"));
+        }
+        if is_same_endpoint {
+            return Ok(None);
+        }
         let is_shared = |name: &String| {
             // The plain gateway of a later policy has not seen the first request, so it cannot judge the pair.
             let mut judges = one.iter().zip(&other).take(first.policy + 1);
@@ -261,14 +269,20 @@ impl Outcome {
 
 /// Whether `attempt` has found the record that an overlap made for `first`, after the plain gateway of that old rule has
 /// forgotten it. For the keys of clients, an overlap has the retention of its route, if that is longer.
-fn outlives_old_retention(first: &Attempt, attempt: &Attempt) -> bool {
+fn outlives_old_retention(
+    first: &Attempt,
+    attempt: &Attempt,
+    has_same_record: impl Fn(usize) -> bool,
+) -> bool {
     let has_forgotten = |expected: &(usize, Outcome)| {
         let (policy, outcome) = expected;
-        *policy < first.policy && *outcome == Outcome::Fresh && attempt.expected.contains(expected)
+        *policy < first.policy
+            && *outcome == Outcome::Fresh
+            && attempt.expected.contains(expected)
+            && has_same_record(*policy)
     };
     matches!(attempt.outcome, Outcome::Mismatch | Outcome::Replayed(0))
         && first.period < attempt.period
-        && first.write.endpoint.is_at(&attempt.write.endpoint)
         && first.write.has_key_of(&attempt.write)
         && first.expected.iter().any(has_forgotten)
 }
