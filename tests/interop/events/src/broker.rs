@@ -3,6 +3,7 @@
 
 mod kcat;
 pub mod security;
+mod timestamps;
 mod wire;
 
 use std::fs::{self, File};

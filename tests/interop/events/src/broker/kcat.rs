@@ -36,26 +36,19 @@ impl Broker {
         let mut arguments = ["-k", key, "-z", codec].map(OsStr::new).to_vec();
         arguments.extend(headers.iter().flat_map(|header| ["-H".as_ref(), header.as_ref()]));
         arguments.push(file.path().as_os_str());
-        self.produce(Command::new("kcat"), topic, &arguments, "");
+        self.produce(topic, &arguments, "");
     }
 
     /// Writes a record for each line `KEY=VALUE`, with more arguments for `kcat`. An empty value is null.
     pub fn write_lines(&self, topic: &str, arguments: &[&str], lines: &str) {
         let arguments = ["-Z", "-K="].iter().chain(arguments).map(OsStr::new);
-        self.produce(Command::new("kcat"), topic, &arguments.collect::<Vec<_>>(), lines);
+        self.produce(topic, &arguments.collect::<Vec<_>>(), lines);
     }
 
-    /// Writes a record for each line `KEY=VALUE`, with a timestamp that is half an hour ahead. A broker accepts
-    /// up to one hour.
-    pub fn write_lines_from_the_future(&self, topic: &str, lines: &str) {
-        let mut kcat = Command::new("faketime");
-        kcat.args(["-m", "-f", "+30m", "kcat"]);
-        self.produce(kcat, topic, &["-K=".as_ref()], lines);
-    }
-
-    fn produce(&self, mut command: Command, topic: &str, arguments: &[&OsStr], input: &str) {
+    fn produce(&self, topic: &str, arguments: &[&OsStr], input: &str) {
         let file = tempfile::NamedTempFile::new().expect("a temporary file can be made");
         fs::write(&file, input).expect("a file can be written");
+        let mut command = Command::new("kcat");
         command.args([
             "-P",
             "-b",

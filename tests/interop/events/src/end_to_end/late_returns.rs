@@ -58,7 +58,7 @@ pub(super) async fn run(servers: &Servers, mistake: Option<Mistake>) -> Counts {
         letters: LETTERS,
     };
     servers.broker().create(TOPIC, 1);
-    run.create_letter_topic(LETTERS, LETTER_RETENTION);
+    run.create_letter_topic(LETTERS, LETTER_RETENTION).await;
     let gateway = run.start_gateway().await;
     run.write_letters_and_restart().await;
     gateway.kill();
@@ -81,7 +81,7 @@ pub(super) async fn run(servers: &Servers, mistake: Option<Mistake>) -> Counts {
     run.ledger.respond(|_| Ok(Reply::status(201)));
     run.return_all_after_a_pause().await;
     if mistake == Some(Mistake::MarkersElsewhere) {
-        run.continue_with_markers_elsewhere("moved");
+        run.continue_with_markers_elsewhere("moved").await;
     }
     run.until_kafka_has_cleaned_up().await;
     let letters = run.return_all_after_a_pause().await;
@@ -91,11 +91,12 @@ pub(super) async fn run(servers: &Servers, mistake: Option<Mistake>) -> Counts {
 impl LateReturns<'_> {
     /// Kafka keeps a segment until its newest record has expired. In the partitions of the letters, a record
     /// from the future stands for the later letters that keep their segment alive.
-    fn create_letter_topic(&self, topic: &str, retention_ms: &str) {
+    async fn create_letter_topic(&self, topic: &str, retention_ms: &str) {
         let broker = self.servers.broker();
         broker.create_with(topic, LETTER_PARTITIONS, &[("retention.ms", retention_ms)]);
-        broker
-            .write_lines_from_the_future(topic, &KEYS.map(|key| format!("{key}=later\n")).concat());
+        for key in KEYS {
+            broker.write_from_the_future(topic, key, "later", Duration::from_mins(30)).await;
+        }
         assert_eq!(self.partitions_in_use(topic).len(), KEYS.len(), "the keys share a partition");
     }
 
@@ -122,9 +123,9 @@ impl LateReturns<'_> {
     }
 
     /// Copies the delivered letters to a new topic, with their markers in a partition that has no letter.
-    fn continue_with_markers_elsewhere(&mut self, topic: &'static str) {
+    async fn continue_with_markers_elsewhere(&mut self, topic: &'static str) {
         let broker = self.servers.broker();
-        self.create_letter_topic(topic, "-1");
+        self.create_letter_topic(topic, "-1").await;
         let in_use = self.partitions_in_use(topic);
         let elsewhere = (0..LETTER_PARTITIONS).find(|partition| !in_use.contains(partition));
         let elsewhere = elsewhere.expect("a partition is empty");

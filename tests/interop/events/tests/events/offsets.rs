@@ -1,6 +1,7 @@
 //! Where a group starts, what it commits, and partitions that come back. The cases share one broker.
 
 use std::process::Command;
+use std::time::Duration;
 
 use oncegate_events_tests::EventsProcess;
 use oncegate_events_tests::billing::World;
@@ -113,9 +114,7 @@ async fn a_topic_that_was_made_anew_is_named_as_the_cause(world: &World) {
     world.broker.make_anew("anew");
     world.until_committed("anew", -1).await;
     world.broker.write_lines("anew", &[], "a=new\n");
-    let later =
-        format!("echo b=same | faketime -f +10m kcat -P -K= -t anew -b {}", world.broker.address());
-    assert!(Command::new("sh").args(["-c", &later]).status().is_ok_and(|status| status.success()));
+    world.broker.write_from_the_future("anew", "b", "same", Duration::from_mins(10)).await;
     let second = start("").await;
     until_told(&second, "422 mismatch").await;
     until_told(&second, "delivered before it was written").await;
