@@ -186,7 +186,7 @@ class RealListTest(unittest.TestCase):
     def test_every_suite_is_a_target_of_the_makefile(self) -> None:
         targets = re.findall(r"^([a-z0-9-]+):", (REPOSITORY / "Makefile").read_text(), re.MULTILINE)
         for suite in self.suites:
-            program, target, *_ = suite.command.split()
+            program, target, *_ = suite.command.removeprefix("env -u ONCEGATE_BIN ").split()
             self.assertEqual(program, "make")
             self.assertIn(target, targets)
 
