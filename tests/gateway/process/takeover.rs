@@ -4,6 +4,7 @@ use std::net::TcpListener;
 
 use oncegate_test_support::gateway::Launch;
 use oncegate_test_support::load::Load;
+use oncegate_test_support::wait::until;
 use oncegate_test_support::world::{KEY, payment};
 use oncegate_test_support::{
     Connection, Gate, Gateway, Policy, Reply, Request, Store, StoreKind, Upstream,
@@ -51,9 +52,12 @@ async fn the_latest_gateway_answers_clients_and_operators() {
 
     // The old gateway closes its kept-alive admin connections when it drains.
     old.ask_to_stop();
-    old.until_logged("draining").await;
-    let last = prometheus.exchange(&metrics).await;
-    assert!(last.status == 200 && is_last(&last), "{last:?}");
+    until("the last response on the admin connection", async || {
+        let response = prometheus.exchange(&metrics).await;
+        assert_eq!(response.status, 200, "{response:?}");
+        is_last(&response).then_some(())
+    })
+    .await;
     assert_eq!(process_at(&old).await, u64::from(new.process()));
     gate.open();
     running.await.expect("the client lives").is_fresh(201);
