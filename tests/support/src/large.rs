@@ -67,9 +67,14 @@ pub async fn large_answers(operations: usize) -> f64 {
     const ANSWER: usize = 1_000_000;
     let (upstream, store) = (Upstream::start().await, Store::start(StoreKind::Redis));
     let policy = Policy::payments(&upstream).section("[overload]\nmemory = \"64MiB\"\n");
-    let launch = Launch::new(&store, policy).env("ONCEGATE_STORE__TIMEOUT", "10s");
-    let gateway =
-        launch.env("ONCEGATE_LISTENER__MAX_CONNECTIONS_PER_ADDRESS", "4096").start().await;
+    let gateway = Launch::new(&store, policy)
+        .env("ONCEGATE_STORE__TIMEOUT", "10s")
+        .env("ONCEGATE_LISTENER__MAX_CONNECTIONS_PER_ADDRESS", "4096")
+        // By default, the allocator keeps freed memory for a while, and how much that is depends on timing.
+        // The benchmark P18 measures with the default.
+        .env("MIMALLOC_PURGE_DELAY", "0")
+        .start()
+        .await;
     let gate = Gate::new();
     // Answers with and without a length.
     for n in 0..operations {
