@@ -221,7 +221,11 @@ async fn mean<F: Future<Output = f64>>(measure: fn(usize) -> F, size: usize) -> 
 /// a compilation that keeps running.
 fn check_seconds(policy: &Path) -> f64 {
     const SCRIPT: &str = "\"$0\" check --config \"$1\" >/dev/null 2>&1; times";
-    let said = Command::new("sh").args(["-c", SCRIPT]).arg(binary()).arg(policy).output();
+    // Bash reports milliseconds. Dash rounds down to steps of 10 ms, which halves the time of a short run.
+    let mut shell = Command::new("bash");
+    // Another locale may print a decimal comma.
+    shell.env("LC_ALL", "C");
+    let said = shell.args(["-c", SCRIPT]).arg(binary()).arg(policy).output();
     let said = String::from_utf8(said.expect("a shell").stdout).expect("text");
     // Of the shell itself, then of its children, each as `0m1.234s 0m0.056s`.
     let children = said.lines().nth(1).unwrap_or_default().split_whitespace();
