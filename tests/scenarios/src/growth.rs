@@ -225,6 +225,9 @@ fn check_seconds(policy: &Path) -> f64 {
     let mut shell = Command::new("bash");
     // Another locale may print a decimal comma.
     shell.env("LC_ALL", "C");
+    // With the user's cache, a second run would not compile.
+    let cache = tempfile::tempdir().expect("a directory");
+    shell.env("XDG_CACHE_HOME", cache.path());
     let said = shell.args(["-c", SCRIPT]).arg(binary()).arg(policy).output();
     let said = String::from_utf8(said.expect("a shell").stdout).expect("text");
     // Of the shell itself, then of its children, each as `0m1.234s 0m0.056s`.
