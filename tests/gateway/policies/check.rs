@@ -8,7 +8,7 @@ use oncegate_test_support::operator::{CommandOutput, run};
 use oncegate_test_support::{heavy, large};
 
 use super::policy_file;
-use crate::common::{oncegate, repository, text};
+use crate::common::{oncegate, read_file, repository, text};
 
 /// Runs `oncegate check` on a directory with this policy and this component.
 fn check_directory(policy: &str, component: &[u8]) -> CommandOutput {
@@ -53,7 +53,7 @@ fn check_prints_the_route_table_of_the_examples() {
     assert!(out.lines().last().is_some_and(|line| line.starts_with("ok: ")), "{out}");
 }
 
-/// `docs/guarantees.md` lists the same settings.
+/// The policy reference lists the same settings.
 #[test]
 fn check_names_each_route_that_can_run_twice() {
     let settings = [
@@ -93,7 +93,7 @@ fn check_names_each_route_that_can_run_twice() {
     assert!(out.lines().last().is_some_and(|line| line.starts_with("ok: ")), "{out}");
     let notes: Vec<&str> = out.lines().filter(|line| line.contains("can run twice")).collect();
     assert_eq!(notes.len(), settings.len(), "{out}");
-    let page = std::fs::read_to_string(repository().join("docs/guarantees.md")).expect("the page");
+    let page = read_file("docs/reference/policy.md");
     for (number, (note, setting)) in notes.iter().zip(settings).enumerate() {
         let setting = format!("`{}`", setting.trim_end_matches(" = [502]"));
         let start = format!("note: `weak-{number}` can run twice, because of {setting}: ");

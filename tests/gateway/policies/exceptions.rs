@@ -1,4 +1,4 @@
-//! Guarantees and `check` have one list of the settings that let a retry run, and no setting is missing from it.
+//! The manual and `check` have one list of the settings that let a retry run, and no setting is missing from it.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -101,9 +101,11 @@ fn every_setting_is_an_exception_or_is_known_to_be_none() {
 }
 
 #[test]
-fn guarantees_has_exactly_the_list_of_check() {
-    let page = read_file("docs/guarantees.md");
-    let rows: Vec<&str> = page.lines().filter(|line| line.starts_with("| `")).collect();
+fn the_policy_reference_has_exactly_the_list_of_check() {
+    let page = read_file("docs/reference/policy.md");
+    let (_, section) = page.split_once("## Settings that allow a second run").expect("the section");
+    let table = section.lines().skip_while(|line| !line.starts_with("| `"));
+    let rows: Vec<&str> = table.take_while(|line| line.starts_with("| `")).collect();
     let expected: Vec<String> =
         all_exceptions().map(|it| format!("| `{}` | {} |", it.setting, it.effect)).collect();
     assert_eq!(rows.join("\n"), expected.join("\n"));

@@ -25,14 +25,14 @@ macro_rules! exceptions {
 
 exceptions! {
     // A retry runs again.
-    Unguarded: "guarantees.md", "can match an unguarded route";
-    Unprotected: "guarantees.md", "a request without a key runs each time";
-    Shadow: "guarantees.md", "| `mode = \"shadow\"` | every request runs |";
+    Unguarded: "reference/routing.md", "can match an unguarded route";
+    Unprotected: "reference/policy.md", "a request without a key runs each time";
+    Shadow: "reference/policy.md", "| `mode = \"shadow\"` | every request runs |";
     Expired: "guarantees.md", "After the retention, which is 24 hours by default, the same key runs again.";
-    OtherKeyOrCaller: "guarantees.md", "A retry takes the same route, with the same key and";
-    Declined: "guarantees.md", "After any 4xx, so does a retry";
+    OtherKeyOrCaller: "reference/scopes.md", "A retry must have the same scope as its first attempt.";
+    Declined: "reference/scopes.md", "After any 4xx, so does a retry";
     NewGuardUndone: "reference/overlaps.md", "The policy returns to the routes that it had just before the guard was added.";
-    Forgotten: "guarantees.md", "a retry from before a change of keys runs again";
+    Forgotten: "reference/policy.md", "a retry from before a change of keys runs again";
     PassedBy: "reference/overlaps.md", "A request that has passed a record by has only the record of the new rule.";
     OverlapEnded: "reference/overlaps.md", "After `until`, only the route's own rule protects requests.";
     OverlapRetention: "reference/overlaps.md", "A request that only the old rule protects runs again after the old rule's retention.";
@@ -42,10 +42,10 @@ exceptions! {
     EmptyStore: "reference/overlaps.md", "If another gateway still serves the earlier policy, the two miss each other's records.";
 
     // A new operation does not run.
-    DeliberateRepeat: "guarantees.md", "it repeats an earlier request on purpose";
-    SharedScope: "guarantees.md", "Two callers send the same key and request, and have the same scope.";
-    NotCompared: "guarantees.md", "It differs only in something that the policy does not compare";
-    Unverified: "guarantees.md", "Two callers whom the gateway cannot verify send the same key and request";
+    DeliberateRepeat: "reference/built-in-plugins.md", "it repeats an earlier request on purpose";
+    SharedScope: "reference/scopes.md", "Two callers send the same key and request, and have the same scope.";
+    NotCompared: "reference/built-in-plugins.md", "it differs only in something that the policy does not compare";
+    Unverified: "reference/scopes.md", "Two callers whom the gateway cannot verify send the same key and request";
     OldRuleMerges: "reference/overlaps.md", "is a retry, because the record does not say whose it is";
     EqualKeys: "reference/overlaps.md", "One rule's key can equal another's.";
     WiderOverlap: "reference/overlaps.md", "Such an overlap grows if you later give its route more requests";

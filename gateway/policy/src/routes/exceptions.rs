@@ -1,7 +1,7 @@
 //! The settings that make an exception to the guarantee that each key runs at most once.
 //!
 //! The tables `OF_ROUTES` and `OF_PLUGINS` are the only list of them. `check`, `explain` and the admin API
-//! print from these tables, and a test compares them with `docs/guarantees.md` and with all settings.
+//! print from these tables, and a test compares them with `docs/reference/policy.md` and with all settings.
 
 use oncegate_core::OnUnknown;
 
