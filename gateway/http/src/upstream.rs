@@ -383,7 +383,7 @@ mod tests {
 
     use http::Request;
     use oncegate_config::layers::Environment;
-    use oncegate_policy::loading::{Quick, QuickLimits, quick};
+    use oncegate_policy::loading::{Quick, quick};
     use tokio::time::{Instant, sleep};
 
     use super::*;
@@ -419,8 +419,7 @@ mod tests {
         let request = Request::post("/pay").header("content-length", 8).body(());
         let (parts, ()) = request.expect("a request").into_parts();
         let wanted = Quick { upstream: "http://10.0.0.1".to_owned(), ..Quick::default() };
-        let loaded =
-            quick(&wanted, &QuickLimits::default(), &Environment::default()).expect("a policy");
+        let loaded = quick(&wanted, &Environment::default()).expect("a policy");
         let target = &loaded.policy.routes[0].upstream;
         let deadline = pin!(sleep(Duration::from_secs(5)));
         let body = bytes::Bytes::from_static(b"a charge");
@@ -445,8 +444,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_request_that_was_never_sent_gets_exactly_its_tries() {
         let wanted = Quick { upstream: "http://10.0.0.1".to_owned(), ..Quick::default() };
-        let loaded =
-            quick(&wanted, &QuickLimits::default(), &Environment::default()).expect("a policy");
+        let loaded = quick(&wanted, &Environment::default()).expect("a policy");
         let (parts, ()) = Request::post("/pay").body(()).expect("a request").into_parts();
         for tries in [1, 3] {
             let (dialed, dials) = std::sync::mpsc::channel();
@@ -485,8 +483,7 @@ mod tests {
             Ok(ours)
         }));
         let wanted = Quick { upstream: "http://10.0.0.1".to_owned(), ..Quick::default() };
-        let loaded =
-            quick(&wanted, &QuickLimits::default(), &Environment::default()).expect("a policy");
+        let loaded = quick(&wanted, &Environment::default()).expect("a policy");
         let target = &loaded.policy.routes[0].upstream;
         let body = Bytes::from_static(b"a charge");
         let send = async || {

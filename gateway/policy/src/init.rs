@@ -17,12 +17,12 @@ mod operations;
 mod receipts;
 mod recipe;
 mod routes;
-pub(crate) mod setup;
+mod setup;
 
-pub use self::answers::{Api, Caller, Kind, SENDERS, Starter, parse_sender, parse_upstream};
+pub use self::answers::{Api, Caller, SENDERS, Setup, parse_sender, parse_upstream};
 pub use self::authenticator::{Issuer, UserCheck, Userinfo, is_jwt};
 pub use self::key_header::parse_key_header;
 pub use self::operations::Write;
 pub use self::receipts::ReceiptHandler;
 pub use self::recipe::{RECIPES, Recipe, example_lines};
-pub use self::setup::{FirstPolicy, Setup, first_policy, has_policies, needs_caller};
+pub use self::setup::{FirstPolicy, first_policy, has_policies, needs_caller};

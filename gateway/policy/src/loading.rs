@@ -10,6 +10,6 @@ pub(crate) mod watch;
 pub use self::admin::{AdminApi, admin_address, admin_api};
 pub use self::draft::{Draft, DraftRoute, Edit};
 pub use self::loader::{LoadedConfig, Source, load, load_policy_set};
-pub use self::quick::{Quick, QuickLimits, quick};
+pub use self::quick::{Quick, quick};
 pub use self::store_section::store_section;
 pub use self::watch::{Debounce, Watcher};

@@ -11,9 +11,8 @@ pub(crate) mod tls;
 pub use self::control_group::ControlGroup;
 pub use self::recording::{Confidential, Recordable, Recording};
 pub use self::sections::{
-    AccessLogFormat, Admin, ClientCertificate, Drain, FormerFingerprintSecret, Listener,
-    ListenerTls, Overload, PluginCache, PluginDownloads, PluginLimits, ProblemSettings, Sealing,
-    Secrets,
+    AccessLogFormat, Admin, ClientCertificate, Drain, FormerFingerprintSecret, Listener, Overload,
+    PluginCache, PluginDownloads, PluginLimits, ProblemSettings, Sealing, Secrets,
 };
 pub use self::settings::Settings;
 pub use self::store::{StoreSettings, postgres_database};

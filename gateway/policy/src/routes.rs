@@ -27,15 +27,15 @@ pub use self::key_rule::{
 };
 pub use self::outline::RouteOutline;
 pub use self::policy_set::{
-    MatchedRoute, PolicySet, ResolvedPath, Route, guarded_after_prefix, guarded_for_other_method,
-    ignored_variables, longest_record_lifetime,
+    PolicySet, Route, guarded_after_prefix, guarded_for_other_method, ignored_variables,
+    longest_record_lifetime,
 };
 pub use self::probe::{
     Probe, ProbeAnswer, ProbeHeader, ProbeRule, ProbeRules, ProbeSource, ProbeValue,
     is_probe_failure,
 };
 pub use self::profile::{ProfileFields, ProfileText, Profiled};
-pub use self::resolve::{Found, PathRefusal, Resolved};
+pub use self::resolve::{MatchedRoute, PathRefusal, ResolvedPath};
 pub use self::scope_fallback::ScopeFallback;
 pub use self::template::{Piece, Template};
 pub use self::written::{Section, Written, WrittenTable};

@@ -312,7 +312,7 @@ fn access_log(settings: &Settings, gateway: &Gateway) -> std::io::Result<Option<
     match format {
         AccessLogFormat::Off => Ok(None),
         AccessLogFormat::Text | AccessLogFormat::Json => {
-            AccessLog::start(format, settings.access_log_request, dropped).map(Some)
+            AccessLog::start(format, settings.listener.access_log_request, dropped).map(Some)
         }
     }
 }

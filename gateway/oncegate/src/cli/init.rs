@@ -20,8 +20,8 @@ use oncegate_config::files::FILE_BYTES_MAX;
 use oncegate_config::terminal::{output, print_stderr};
 use oncegate_openapi::key_headers;
 use oncegate_policy::init::{
-    Api, Caller, Kind, ReceiptHandler, Setup, Starter, Write, first_policy, has_policies,
-    needs_caller, parse_key_header, parse_sender, parse_upstream,
+    Api, Caller, ReceiptHandler, Setup, Write, first_policy, has_policies, needs_caller,
+    parse_key_header, parse_sender, parse_upstream,
 };
 use oncegate_policy::process::{check_store_url, is_embedded_store};
 
@@ -126,7 +126,7 @@ pub(super) fn run(init: &Init) -> Result<(), Failure> {
     if let Some(url) = &init.store {
         check_store_url(url).map_err(|rule| Failure::Invalid(format!("--store: {rule}")))?;
     }
-    let (starter, mut setup) = answers(init, can_ask)?;
+    let mut setup = answers(init, can_ask)?;
     if !is_printed {
         setup.replaced = read_replaced(file)?;
         setup.store = store_without_policy(file);
@@ -137,7 +137,7 @@ pub(super) fn run(init: &Init) -> Result<(), Failure> {
     let mut key = [0; 32];
     getrandom::fill(&mut key).map_err(|error| anyhow::anyhow!("no random numbers: {error}"))?;
     let key = base64::engine::general_purpose::STANDARD.encode(key);
-    let mut policy = first_policy(&starter, &setup, &key).map_err(Failure::Invalid)?;
+    let mut policy = first_policy(&setup, &key).map_err(Failure::Invalid)?;
     if init.store.is_some() && policy.store != init.store {
         return Err(Failure::Invalid(format!(
             "--store: {} names another store, and is unchanged. Its records would be left behind: move them with \
@@ -160,7 +160,7 @@ pub(super) fn run(init: &Init) -> Result<(), Failure> {
     }
     save(file, &policy.text, replaces, policy.has_secret)
         .with_context(|| format!("{} cannot be written", file.display()))?;
-    Ok(next_steps::print(&mut out, file, &starter, &policy, &carried_keys)?)
+    Ok(next_steps::print(&mut out, file, &setup, &policy, &carried_keys)?)
 }
 
 /// The text of the file that is replaced. A file that cannot be read is an error, because it may hold an
@@ -171,7 +171,7 @@ fn read_replaced(file: &Path) -> anyhow::Result<Option<String>> {
 }
 
 /// The URL of an embedded store in the directory of `file`, if no policy is left there that could use it.
-/// In release 0.4.0, `init` put its stores in that place.
+/// That is where the records of a policy from release 0.4.0 are.
 ///
 /// Otherwise a new policy names no store: it may be copied to another machine, join other files, or be one of
 /// many deployments with the same working directory.
@@ -185,7 +185,7 @@ fn store_without_policy(file: &Path) -> Option<String> {
 }
 
 /// Collects what the policy needs from the options, and asks for the rest if `can_ask`.
-fn answers(init: &Init, can_ask: bool) -> Result<(Starter, Setup), Failure> {
+fn answers(init: &Init, can_ask: bool) -> Result<Setup, Failure> {
     let api = init.api.as_deref().or(init.openapi.as_ref().map(|_| "json"));
     if !can_ask {
         let kinds = api.map(|api| API.answer(Some(api), str::parse)).transpose()?;
@@ -204,6 +204,7 @@ fn answers(init: &Init, can_ask: bool) -> Result<(Starter, Setup), Failure> {
             return Err(Failure::Invalid(lines.join("\n")));
         }
     }
+
     let (operations, declared) = init
         .openapi
         .as_deref()
@@ -213,7 +214,7 @@ fn answers(init: &Init, can_ask: bool) -> Result<(Starter, Setup), Failure> {
     let upstream = UPSTREAM.answer(init.upstream.as_deref(), parse_upstream)?;
     let kinds: Api = API.answer(api, str::parse)?;
     // A user who has given `--api` is not asked questions that have a default.
-    let sender = match (kinds.has(Kind::Webhooks), init.sender.as_deref()) {
+    let sender = match (kinds.has_webhooks(), init.sender.as_deref()) {
         (false, Some(_)) => {
             return Err(Failure::Invalid("--sender: needs `webhooks` in --api".to_owned()));
         }
@@ -221,21 +222,34 @@ fn answers(init: &Init, can_ask: bool) -> Result<(Starter, Setup), Failure> {
         (_, given) => given.or(Some("standard")),
     };
     let sender = SENDER.answer(sender, parse_sender)?;
-    let mut setup = Setup::default();
-    setup.receipts.clone_from(&init.receipts);
-    setup.keeps_scopes = init.caller.is_none() && !needs_caller(&kinds);
-    let caller = match setup.keeps_scopes {
-        true => Caller::default(),
-        false => CALLER.answer(init.caller.as_deref(), str::parse)?,
-    };
-    setup.user_check = init.user.answer(&caller, can_ask)?;
-    setup.tenant = init.user.tenant(setup.user_check.as_ref())?;
-    match init.key_header.as_deref().map(parse_key_header) {
-        Some(Ok(header)) => setup.key_header = Some(header),
-        Some(Err(rule)) => return Err(Failure::Invalid(format!("--key-header: {rule}"))),
-        None => setup.declared_key_headers = declared.unwrap_or_default(),
-    }
-    Ok((Starter { upstream, listen: init.listen, api: kinds, caller, sender, operations }, setup))
+
+    let is_caller_needed = init.caller.is_some() || needs_caller(&kinds);
+    let caller = is_caller_needed
+        .then(|| CALLER.answer(init.caller.as_deref(), str::parse::<Caller>))
+        .transpose()?;
+    let user_check = init.user.answer(&caller.clone().unwrap_or_default(), can_ask)?;
+    let tenant = init.user.tenant(user_check.as_ref())?;
+
+    let key_header = init.key_header.as_deref().map(parse_key_header).transpose();
+    let key_header =
+        key_header.map_err(|rule| Failure::Invalid(format!("--key-header: {rule}")))?;
+    let declared_key_headers = declared.filter(|_| key_header.is_none()).unwrap_or_default();
+
+    Ok(Setup {
+        upstream,
+        listen: init.listen,
+        api: kinds,
+        caller,
+        user_check,
+        tenant,
+        sender,
+        key_header,
+        operations,
+        declared_key_headers,
+        receipts: init.receipts.clone(),
+        store: None,
+        replaced: None,
+    })
 }
 
 /// The write operations of an OpenAPI document that can get a route. Also returns, by operation name, the

@@ -10,7 +10,7 @@ use oncegate_config::layers::Environment;
 use oncegate_plugin_author::user_compile_cache;
 use oncegate_policy::init::parse_upstream;
 use oncegate_policy::loading;
-use oncegate_policy::loading::{Quick, QuickLimits};
+use oncegate_policy::loading::Quick;
 use oncegate_policy::values::Edition;
 use oncegate_server::{EarlierKeys, Interrupted, announce, ask_to_stop, process_log, start};
 
@@ -88,10 +88,10 @@ pub(super) async fn run(serve: Serve) -> Result<(), Failure> {
                 listen: serve.listen,
                 store: serve.store,
                 scope: serve.scope,
+                upstream_timeout: serve.upstream_timeout,
+                max_body: serve.max_body,
             };
-            let limits =
-                QuickLimits { upstream_timeout: serve.upstream_timeout, max_body: serve.max_body };
-            let loaded = loading::quick(&quick, &limits, &Environment::of_process());
+            let loaded = loading::quick(&quick, &Environment::of_process());
             (loaded.map_err(name_options)?, None)
         }
         (None, None) => {

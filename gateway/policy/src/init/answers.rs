@@ -3,68 +3,56 @@
 //! The answers choose *recipes*, the ready-made policies in `policies/recipes`, and say how to fit them. Each error
 //! is worded to follow the option's name, as in "--api: must not have json twice".
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::net::SocketAddr;
 use std::str::FromStr;
 
 use http::HeaderName;
 use oncegate_config::wording::{listed, unknown};
 
+use super::authenticator::UserCheck;
 use super::operations::Write;
+use super::receipts::ReceiptHandler;
 use super::recipe::{RECIPES, Recipe};
 use crate::definitions::endpoint::{Endpoint, parse_endpoint};
+use crate::definitions::tenant::TenantField;
 use crate::matching::pattern::PathPattern;
 
 /// The senders of webhooks: the styles of `builtin:webhook-id`.
 pub const SENDERS: &[&str] =
     &["standard", "github", "paypal", "shopify", "slack", "square", "stripe"];
 
-/// What the operator has said about the application.
-#[derive(Clone, Debug)]
-pub struct Starter {
+/// What the operator has said about the application, and what `oncegate init` has found beside the policy file.
+///
+/// It has no `Debug`, because `replaced` may contain secrets.
+pub struct Setup {
     /// The application's address.
     pub upstream: Endpoint,
     /// The gateway's address, if not the default one.
     pub listen: Option<SocketAddr>,
     /// The kinds of API.
     pub api: Api,
-    /// What identifies the caller of a request.
-    pub caller: Caller,
+    /// What identifies the caller of a request. With `None`, each recipe keeps its own scope.
+    pub caller: Option<Caller>,
+    /// How the gateway finds the user behind a credential. With `None`, a key belongs to the credential itself.
+    pub user_check: Option<UserCheck>,
+    /// The claims or fields that name the tenant, beside the usual claims of a JWT.
+    pub tenant: Vec<TenantField>,
     /// The `style` of the webhooks.
     pub sender: &'static str,
+    /// The header that clients send in place of `Idempotency-Key`.
+    pub key_header: Option<String>,
     /// The writing operations of an OpenAPI document. Each gets a route in shadow mode, in place of the
     /// one route for a JSON API.
     pub operations: Option<Vec<Write>>,
-}
-
-/// A kind of API. Recipes that were added later have no variant here, but [`Api`] accepts their names too.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    /// Clients send `Idempotency-Key`.
-    Json,
-    /// Browsers send HTML forms.
-    Forms,
-    /// A sender delivers events.
-    Webhooks,
-    /// GraphQL mutations.
-    Graphql,
-    /// gRPC calls with a key in their metadata.
-    Grpc,
-    /// The tools of an MCP server.
-    Mcp,
-}
-
-impl Kind {
-    fn recipe(self) -> &'static str {
-        match self {
-            Self::Json => "json",
-            Self::Forms => "forms",
-            Self::Webhooks => "webhooks",
-            Self::Graphql => "graphql",
-            Self::Grpc => "grpc",
-            Self::Mcp => "mcp",
-        }
-    }
+    /// The key headers that an OpenAPI document declares, by the name of the operation.
+    pub declared_key_headers: HashMap<String, String>,
+    /// The handlers that keep receipts.
+    pub receipts: Vec<ReceiptHandler>,
+    /// The URL of the store. Without it the policy names none.
+    pub store: Option<String>,
+    /// The text of the file that the policy replaces.
+    pub replaced: Option<String>,
 }
 
 /// The *wide* recipes: those that guard all paths below their base path, by a key that the client sends.
@@ -91,14 +79,9 @@ pub(super) struct Part {
 }
 
 impl Api {
-    /// Whether the application has this kind.
-    pub fn has(&self, wanted: Kind) -> bool {
-        self.parts.iter().any(|part| part.recipe.name == wanted.recipe())
-    }
-
-    /// Whether it has no other kind.
-    pub fn is_only(&self, wanted: Kind) -> bool {
-        self.parts.iter().all(|part| part.recipe.name == wanted.recipe())
+    /// Whether the application receives webhooks, so that their sender must be chosen.
+    pub fn has_webhooks(&self) -> bool {
+        self.parts.iter().any(|part| part.recipe.name == "webhooks")
     }
 }
 

@@ -8,15 +8,14 @@ use std::collections::HashMap;
 use oncegate_config::format::quoted;
 use toml_edit::{Array, ArrayOfTables, DocumentMut, Item, Table};
 
-use super::answers::{Caller, Part};
-use super::authenticator::{self, UserCheck};
+use super::answers::{Part, Setup};
+use super::authenticator;
 use super::edit::{self, set, set_with_comment};
 use super::operations::{Write, distinct};
-use super::receipts::{self, ReceiptHandler};
+use super::receipts;
 use super::recipe::Recipe;
 use super::{caller, key_header};
 use crate::definitions::endpoint::Endpoint;
-use crate::definitions::tenant::TenantField;
 use crate::loading::quick::PRIVATE_NETWORKS;
 
 /// The name of the upstream in every recipe.
@@ -26,30 +25,15 @@ const EVERYTHING_ELSE: &str = "everything-else";
 /// The senders of the recipe `webhooks` that retry for less than a day, which an outage of the store may outlast.
 const GIVE_UP_SOON: [&str; 2] = ["shopify", "slack"];
 
-/// The operator's answers that apply to each recipe. `Starter` and `Setup` explain the fields.
-#[derive(Clone, Copy)]
-pub(super) struct Answers<'a> {
-    pub(super) upstream: &'a Endpoint,
-    /// `None` keeps the scopes of the recipes.
-    pub(super) caller: Option<&'a Caller>,
-    pub(super) user_check: Option<&'a UserCheck>,
-    pub(super) tenant: &'a [TenantField],
-    pub(super) key_header: Option<&'a str>,
-    pub(super) declared_key_headers: &'a HashMap<String, String>,
-    pub(super) sender: &'a str,
-    pub(super) operations: Option<&'a [Write]>,
-    pub(super) receipts: &'a [ReceiptHandler],
-}
-
 /// The joined recipes, which become part of one policy.
 #[derive(Default)]
-pub(crate) struct Joined {
+pub(super) struct Joined {
     /// What the recipes set in `[listener]`.
     pub(super) listener: Table,
     /// The TOML text of all their other tables.
     pub(super) text: String,
     /// Whether a route stores `Set-Cookie`, so that records must be encrypted.
-    pub(crate) stores_cookies: bool,
+    pub(super) stores_cookies: bool,
 }
 
 /// Which of the operator's answers have had an effect on a recipe.
@@ -62,19 +46,21 @@ struct Used {
 
 impl Used {
     /// Refuses an answer that had no effect. It would let the operator believe in a protection that is not there.
-    fn check(&self, answers: Answers<'_>) -> Result<(), &'static str> {
-        let jwt = answers.caller.filter(|caller| caller.is_jwt);
-        if answers.key_header.is_some() && !self.key_header {
+    fn check(&self, setup: &Setup) -> Result<(), &'static str> {
+        let jwt = setup.caller.as_ref().filter(|caller| caller.is_jwt);
+        if setup.key_header.is_some() && !self.key_header {
             Err("--key-header: needs a recipe that reads Idempotency-Key, such as json")
         } else if jwt.is_some() && !self.user {
             Err(
                 "--caller: `jwt` needs an issuer, and a recipe whose callers send tokens, such as json",
             )
-        } else if answers.caller.is_some_and(|caller| !caller.further.is_empty()) && !self.user {
+        } else if setup.caller.as_ref().is_some_and(|caller| !caller.further.is_empty())
+            && !self.user
+        {
             Err(
                 "--caller: must have at most one header and one cookie, unless it has `jwt` or you add --userinfo",
             )
-        } else if answers.user_check.is_some() && !self.user {
+        } else if setup.user_check.is_some() && !self.user {
             Err(
                 "--userinfo: has no effect here, so leave it out. It needs a recipe with callers, and with a cookie one whose clients send keys, such as json",
             )
@@ -86,17 +72,19 @@ impl Used {
 
 /// Fits each recipe to the answers, and concatenates them. The result ends with one route for all other requests,
 /// unless a recipe's route already takes them.
-pub(super) fn join(parts: &[Part], answers: Answers<'_>) -> Result<Joined, String> {
+pub(super) fn join(parts: &[Part], setup: &Setup) -> Result<Joined, String> {
     let mut joined = Joined::default();
     let mut first_upstream = None;
     let mut last_route = None;
     let mut takes_all = false;
     let mut used = Used::default();
     for part in parts {
-        let (recipe, mut document) = fit(part, answers)?;
+        let (recipe, mut document) = fit(part, setup)?;
         super::neighbours::fit(&mut document, part, parts);
-        used.key_header |=
-            answers.key_header.is_some_and(|name| key_header::replace(&mut document, name));
+        used.key_header |= setup
+            .key_header
+            .as_deref()
+            .is_some_and(|name| key_header::replace(&mut document, name));
         used.user |= edit::routes(&document).any(|route| caller::has_scope(route, "auth"));
         if let Some(Item::Table(listener)) = document.remove("listener") {
             joined.listener.extend(listener);
@@ -136,50 +124,50 @@ pub(super) fn join(parts: &[Part], answers: Answers<'_>) -> Result<Joined, Strin
             );
         }
     }
-    used.check(answers)?;
-    if let Some((check, caller)) = answers.user_check.zip(answers.caller) {
-        joined.text += &authenticator::text(check, answers.tenant, caller, UPSTREAM);
+    used.check(setup)?;
+    if let Some((check, caller)) = setup.user_check.as_ref().zip(setup.caller.as_ref()) {
+        joined.text += &authenticator::text(check, &setup.tenant, caller, UPSTREAM);
     }
     Ok(joined)
 }
 
 /// Applies the answers to one recipe. Also returns the recipe that was used, because `webhooks` is replaced by the
 /// sender's own recipe if there is one.
-fn fit(part: &Part, answers: Answers<'_>) -> Result<(&'static Recipe, DocumentMut), String> {
+fn fit(part: &Part, setup: &Setup) -> Result<(&'static Recipe, DocumentMut), String> {
     let is_webhooks = part.recipe.name == "webhooks";
     let sender_recipe =
-        Recipe::named(&format!("webhooks-{}", answers.sender)).filter(|_| is_webhooks);
+        Recipe::named(&format!("webhooks-{}", setup.sender)).filter(|_| is_webhooks);
     let recipe = sender_recipe.unwrap_or(part.recipe);
     let mut document = recipe.document()?;
     if recipe.name == "receipts" {
         receipts::cover_every_path(&mut document);
     }
     if is_webhooks {
-        set_style(&mut document, answers.sender);
+        set_style(&mut document, setup.sender);
     }
-    if is_webhooks && GIVE_UP_SOON.contains(&answers.sender) {
+    if is_webhooks && GIVE_UP_SOON.contains(&setup.sender) {
         for route in edit::routes_mut(&mut document).filter(|route| edit::is_guarded(route)) {
             let comment = "this sender soon stops retrying, so a refusal could lose the event";
             set_with_comment(route, "on_store_error", "forward", comment);
         }
     }
-    set_endpoint(&mut document, answers.upstream);
-    if let Some(caller) = answers.caller {
+    set_endpoint(&mut document, &setup.upstream);
+    if let Some(caller) = &setup.caller {
         for route in edit::routes_mut(&mut document) {
-            match answers.user_check {
+            match &setup.user_check {
                 Some(_) => caller::put_user(caller, route)?,
                 None => caller::put(caller, route),
             }
         }
     }
-    match answers.operations {
+    match &setup.operations {
         Some(operations) => {
-            watch_operations(&mut document, operations, answers.declared_key_headers)
+            watch_operations(&mut document, operations, &setup.declared_key_headers)
         }
         None => move_routes(&mut document, &recipe.base_path()?, &part.path),
     }
     if recipe.name == "json" {
-        receipts::add_routes(&mut document, answers.receipts);
+        receipts::add_routes(&mut document, &setup.receipts);
     }
     Ok((recipe, document))
 }

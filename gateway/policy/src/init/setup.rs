@@ -3,7 +3,6 @@
 //! `routes` provides the routes, from ready-made policies (*recipes*). This module adds what belongs to one
 //! installation: the listener, the store, and the *sealing key*, which encrypts stored responses.
 
-use std::collections::HashMap;
 use std::path::Path;
 
 use oncegate_config::files::{FILE_BYTES_MAX, parse, read_consistently};
@@ -11,38 +10,15 @@ use oncegate_config::format::quoted;
 use oncegate_config::layers::Environment;
 use toml_edit::{DocumentMut, Item};
 
-use super::answers::{Api, Starter};
-use super::authenticator::UserCheck;
+use super::answers::{Api, Part, Setup};
 use super::edit;
-use super::receipts::{ReceiptHandler, parts_for};
-use super::routes::{self, Answers, Joined};
-use crate::definitions::tenant::TenantField;
+use super::receipts::parts_for;
+use super::routes::{self, Joined};
 use crate::loading::loader::{LoadedConfig, load_generated};
 
 /// The sections that are copied from a policy file that `init` replaces. They are needed to find or decrypt stored
 /// records. With other values, finished requests would run again or get an unknown outcome.
 const KEPT_SECTIONS: [&str; 4] = ["store", "secrets", "sealing", "sealing_keys"];
-
-/// What `oncegate init` knows beside the fields of [`Starter`].
-#[derive(Default)]
-pub struct Setup {
-    /// No caller was named, so each recipe keeps its own scope.
-    pub keeps_scopes: bool,
-    /// How the gateway finds the user behind a credential. With `None`, a key belongs to the credential itself.
-    pub user_check: Option<UserCheck>,
-    /// The claims or fields that name the tenant, beside the usual claims of a JWT.
-    pub tenant: Vec<TenantField>,
-    /// The header that clients send in place of `Idempotency-Key`.
-    pub key_header: Option<String>,
-    /// The key headers that an OpenAPI document declares, by the name of the operation.
-    pub declared_key_headers: HashMap<String, String>,
-    /// The handlers that keep receipts.
-    pub receipts: Vec<ReceiptHandler>,
-    /// The URL of the store. Without it the policy names none.
-    pub store: Option<String>,
-    /// The text of the file that the policy replaces.
-    pub replaced: Option<String>,
-}
 
 /// A policy that is ready to be written.
 pub struct FirstPolicy {
@@ -72,22 +48,20 @@ pub fn has_policies(directory: &Path) -> bool {
 
 /// Generates and validates the policy. `sealing_key` is 32 random bytes in base64. It is used only if a route
 /// stores cookies and the replaced file had no sealing.
-pub fn first_policy(
-    starter: &Starter,
-    setup: &Setup,
-    sealing_key: &str,
-) -> Result<FirstPolicy, String> {
-    let Joined { mut listener, text: routes, stores_cookies } = join(starter, setup)?;
+pub fn first_policy(setup: &Setup, sealing_key: &str) -> Result<FirstPolicy, String> {
+    let Joined { mut listener, text: routes, stores_cookies } =
+        routes::join(&parts(setup)?, setup)?;
     let mut text =
         "# `oncegate check` tests this policy, and `oncegate schema` explains every field.\n"
             .to_owned();
-    if let Some(address) = starter.listen {
+    if let Some(address) = setup.listen {
         edit::set(&mut listener, "address", address.to_string());
     }
     if !listener.is_empty() {
         text += &format!("\n{}", edit::text_of("listener", listener.into()));
     }
     text += &routes;
+
     let mut store = match &setup.store {
         Some(url) => format!(
             "\n# The store records which requests have run. With another store, retries of earlier \
@@ -115,6 +89,7 @@ pub fn first_policy(
         ),
         false => String::new(),
     };
+
     // Validate without the sections of the replaced file: they may need environment variables that only the gateway
     // has.
     let loaded = validate(&[text.as_str(), &store, &sealing].concat())?;
@@ -134,6 +109,7 @@ pub fn first_policy(
     if kept.iter().any(|name| name.starts_with("sealing")) {
         sealing.clear();
     }
+
     let has_secret = !sealing.is_empty() || sections.iter().any(may_hold_secret);
     text += &store;
     for (name, section) in sections {
@@ -142,21 +118,11 @@ pub fn first_policy(
     Ok(FirstPolicy { text: text + &sealing, loaded, kept, store: store_url, has_secret })
 }
 
-pub(crate) fn join(starter: &Starter, setup: &Setup) -> Result<Joined, String> {
-    let answers = Answers {
-        upstream: &starter.upstream,
-        caller: Some(&starter.caller).filter(|_| !setup.keeps_scopes),
-        user_check: setup.user_check.as_ref(),
-        tenant: &setup.tenant,
-        key_header: setup.key_header.as_deref(),
-        declared_key_headers: &setup.declared_key_headers,
-        sender: starter.sender,
-        operations: starter.operations.as_deref(),
-        receipts: &setup.receipts,
-    };
-    match answers.operations {
-        Some(_) => routes::join(&"json".parse::<Api>()?.parts, answers),
-        None => routes::join(&parts_for(&starter.api.parts, answers.receipts)?, answers),
+/// The recipes that the policy is made of.
+fn parts(setup: &Setup) -> Result<Vec<Part>, String> {
+    match setup.operations {
+        Some(_) => Ok("json".parse::<Api>()?.parts),
+        None => parts_for(&setup.api.parts, &setup.receipts),
     }
 }
 

@@ -34,32 +34,23 @@ pub struct Quick {
     pub store: Option<String>,
     /// `shared`, or the name of a header. The default is `Authorization`.
     pub scope: Option<String>,
-}
-
-/// The limits of `serve --upstream`, written as in a policy file. `None` is the default.
-#[derive(Clone, Debug, Default)]
-pub struct QuickLimits {
-    /// The route's `upstream_timeout`.
+    /// The route's `upstream_timeout`, written as in a policy file, if not the default one.
     pub upstream_timeout: Option<String>,
-    /// The route's `max_body`.
+    /// The route's `max_body`, written as in a policy file, if not the default one.
     pub max_body: Option<String>,
 }
 
 /// Builds and validates the policy. Environment variables override its settings.
-pub fn quick(
-    quick: &Quick,
-    limits: &QuickLimits,
-    env: &Environment,
-) -> Result<LoadedConfig, Problems> {
-    load_generated(document(quick, limits), env)
+pub fn quick(quick: &Quick, env: &Environment) -> Result<LoadedConfig, Problems> {
+    load_generated(document(quick), env)
 }
 
-fn document(quick: &Quick, limits: &QuickLimits) -> Dict {
+fn document(quick: &Quick) -> Dict {
     let text = |text: &str| Value::from(text);
     let mut document = table([
         ("upstream", table([("default", upstream(quick))]).into()),
         ("plugin", table([("client-key", plugin())]).into()),
-        ("route", Value::from(vec![route(quick, limits)])),
+        ("route", Value::from(vec![route(quick)])),
     ]);
     if let Some(address) = &quick.listen {
         document.insert("listener".to_owned(), table([("address", text(address))]).into());
@@ -85,7 +76,7 @@ fn plugin() -> Value {
     table([("component", "builtin:header-key".into()), ("config", config.into())]).into()
 }
 
-fn route(quick: &Quick, limits: &QuickLimits) -> Value {
+fn route(quick: &Quick) -> Value {
     let scope = match quick.scope.as_deref() {
         Some("shared") => "shared".into(),
         Some(header) => table([("header", header.into())]).into(),
@@ -101,7 +92,7 @@ fn route(quick: &Quick, limits: &QuickLimits) -> Value {
         ("scope", scope),
     ]);
     for (field, given) in
-        [("upstream_timeout", &limits.upstream_timeout), ("max_body", &limits.max_body)]
+        [("upstream_timeout", &quick.upstream_timeout), ("max_body", &quick.max_body)]
     {
         // A size may be a bare number.
         let value = given

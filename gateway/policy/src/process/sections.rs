@@ -68,6 +68,8 @@ pub struct Listener {
     pub max_resets: usize,
     /// The format of the access log on standard output.
     pub access_log: AccessLogFormat,
+    /// Whether the access log also has the client's address, the host and the path.
+    pub access_log_request: bool,
 }
 
 /// The format of the access log.
@@ -79,19 +81,6 @@ pub enum AccessLogFormat {
     Text,
     /// One JSON object for each request.
     Json,
-}
-
-/// TLS between clients and the gateway.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ListenerTls {
-    /// The PEM file with the certificate chain.
-    pub certificate: PathBuf,
-    /// The PEM file with the private key.
-    pub key: PathBuf,
-    /// The PEM file with the CAs of client certificates. Set unless `client_certificate` is `None`.
-    pub client_ca: Option<PathBuf>,
-    /// Whether clients must present a certificate.
-    pub client_certificate: ClientCertificate,
 }
 
 /// Whether clients must present a certificate.

@@ -13,8 +13,6 @@ use crate::process::tls::TlsSettings;
 pub struct Settings {
     /// `[listener]`
     pub listener: Listener,
-    /// `listener.access_log_request`
-    pub access_log_request: bool,
     /// `[tls]`. `None` if clients connect without TLS.
     pub tls: Option<TlsSettings>,
     /// `[overload]`
@@ -47,7 +45,6 @@ impl Settings {
         // No `..` here: a new section must not compile until it is listed below or ignored.
         let Self {
             listener,
-            access_log_request,
             tls,
             overload,
             admin,
@@ -62,10 +59,7 @@ impl Settings {
             recording: _,
         } = self;
         let sections = [
-            (
-                "listener",
-                *listener == loaded.listener && *access_log_request == loaded.access_log_request,
-            ),
+            ("listener", *listener == loaded.listener),
             ("tls", *tls == loaded.tls),
             ("overload", *overload == loaded.overload),
             ("admin", *admin == loaded.admin),

@@ -131,15 +131,10 @@ impl SettleTable {
         self.judge(status, Evidence::default()).meaning()
     }
 
-    /// The meaning of `status` in a response that a proxy generated.
+    /// Returns the meaning of a response, with the proof if it frees the key.
     ///
     /// Configured statuses describe the service. So `release = [503]` does not apply to the 503 of
     /// a proxy whose connection to the service broke. A status configured as unknown stays unknown.
-    pub fn meaning_by_proxy(&self, status: u16, delivery: Delivery) -> Meaning {
-        self.judge(status, Evidence { delivery: Some(delivery), ..Evidence::default() }).meaning()
-    }
-
-    /// Returns the meaning of a response, with the proof if it frees the key.
     pub fn judge(&self, status: u16, evidence: Evidence) -> Judgement {
         let configured =
             self.listed(status).map(|meaning| Judgement::of(meaning, Proof::RouteStatus));
@@ -377,7 +372,8 @@ mod tests {
         use Delivery::{MayHaveRun, NotSent};
         let check = |table: &SettleTable, expected: &[(u16, Delivery, Meaning)]| {
             for (status, delivery, meaning) in expected {
-                let found = table.meaning_by_proxy(*status, *delivery);
+                let evidence = Evidence { delivery: Some(*delivery), ..Evidence::default() };
+                let found = table.judge(*status, evidence).meaning();
                 assert_eq!(found, *meaning, "{status} {delivery:?}");
             }
         };

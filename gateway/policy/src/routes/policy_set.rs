@@ -21,9 +21,9 @@ use crate::matching::path::AmbiguousPaths;
 use crate::matching::pattern::Segment;
 use crate::responses::contract::Contract;
 use crate::responses::problem_form::ProblemForm;
-use crate::routes::guard::{Guard, Mode, record_lifetime};
+use crate::routes::guard::{Guard, record_lifetime};
 use crate::routes::key_rule::{KeyRule, OldKeys, OldRuleUse, ScopeSource};
-use crate::routes::resolve::{Found, PathRefusal, Resolved, Routed, Router, Routing};
+use crate::routes::resolve::{MatchedRoute, PathRefusal, ResolvedPath, Router};
 use crate::routes::written::Written;
 use crate::values::method::SAFE_METHODS;
 
@@ -95,12 +95,6 @@ impl PolicySet {
         self.properties.get(plugin).unwrap_or(&UNKNOWN)
     }
 }
-
-/// A route with the path parameters of a request.
-pub type MatchedRoute<'a> = Found<'a, Route>;
-
-/// The route of a request, and the spellings of its path.
-pub type ResolvedPath<'a> = Resolved<'a, Route>;
 
 /// Builds the map in which [`PolicySet::guard_of`] looks up operations.
 pub(crate) fn by_operation(routes: &[Arc<Route>]) -> HashMap<Operation, Arc<Route>> {
@@ -223,20 +217,6 @@ impl Route {
             .any(|rule| may_find_its_records(rule) && old.fingerprint != *rule.fingerprint);
         let records_expire_at = old.until.checked_add(record_lifetime(guard))?;
         (is_looked_up && now < records_expire_at).then_some(OldRuleUse::AsFingerprint)
-    }
-}
-
-impl Routed for Route {
-    fn routing(&self) -> Routing<'_> {
-        Routing {
-            matcher: &self.matcher,
-            upstream: &self.upstream.name,
-            ambiguous_paths: self.ambiguous_paths,
-        }
-    }
-
-    fn mode_for(&self, method: &str) -> Option<Mode> {
-        self.guard_for(method).map(|guard| guard.mode)
     }
 }
 

@@ -12,13 +12,14 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use crate::matching::matcher::{Matcher, RouteMatch};
+use crate::matching::matcher::Matcher;
 use crate::matching::path::{AmbiguousPaths, PathError, canonical};
 use crate::matching::pattern::Segment;
 use crate::matching::readings;
 use crate::matching::variants::Variants;
 use crate::routes::bypass::Bypasses;
 use crate::routes::guard::Mode;
+use crate::routes::policy_set::Route;
 
 /// Finds routes by their position. Its methods must get the same list of routes from which it was built.
 #[derive(Debug)]
@@ -28,33 +29,20 @@ pub(crate) struct Router {
     pub(crate) bypasses: Bypasses,
 }
 
-/// What a [`Router`] needs to know about a route.
-pub(crate) trait Routed {
-    fn routing(&self) -> Routing<'_>;
-    /// `None` if a request with this method is not guarded.
-    fn mode_for(&self, method: &str) -> Option<Mode>;
-}
-
-pub(crate) struct Routing<'a> {
-    pub(crate) matcher: &'a RouteMatch,
-    pub(crate) upstream: &'a str,
-    pub(crate) ambiguous_paths: AmbiguousPaths,
-}
-
 /// A route with the path parameters of a request.
 #[derive(Debug)]
-pub struct Found<'a, R> {
+pub struct MatchedRoute<'a> {
     /// The route.
-    pub route: &'a Arc<R>,
+    pub route: &'a Arc<Route>,
     /// Names and values, in the order of the pattern. The values are still percent-encoded.
     pub params: Vec<(String, String)>,
 }
 
 /// The route of a request, and the spellings of its path.
 #[derive(Debug)]
-pub struct Resolved<'a, R> {
+pub struct ResolvedPath<'a> {
     /// `None` if no route matches.
-    pub matched: Option<Found<'a, R>>,
+    pub matched: Option<MatchedRoute<'a>>,
     /// The spelling for plugins, keys and fingerprints, if it differs from the client's.
     pub filed: Option<String>,
     /// Whether the upstream must get `filed` instead of the client's bytes.
@@ -82,30 +70,29 @@ pub enum PathRefusal {
 
 impl Router {
     /// The most specific route for a canonical path.
-    pub(crate) fn route<'a, R: Routed>(
+    pub(crate) fn route<'a>(
         &self,
-        routes: &'a [Arc<R>],
+        routes: &'a [Arc<Route>],
         host: &str,
         method: &str,
         path: &str,
-    ) -> Option<Found<'a, R>> {
+    ) -> Option<MatchedRoute<'a>> {
         let exact_index = self.matcher.find(host, method, path);
         let exact = exact_index.and_then(|index| routes.get(index));
-        let variant =
-            self.variants.find(host, method, path, exact.map(|route| route.routing().matcher));
+        let variant = self.variants.find(host, method, path, exact.map(|route| &route.matcher));
         let variant = variant.or_else(|| self.bypasses.guard_for(host, method, path, exact_index?));
         let route = variant.and_then(|index| routes.get(index)).or(exact)?;
-        Some(Found { route, params: route.routing().matcher.path.params(path) })
+        Some(MatchedRoute { route, params: route.matcher.path.params(path) })
     }
 
     /// The route for a path, without its query, as the client sent it.
-    pub(crate) fn resolve<'a, R: Routed>(
+    pub(crate) fn resolve<'a>(
         &self,
-        routes: &'a [Arc<R>],
+        routes: &'a [Arc<Route>],
         host: &str,
         method: &str,
         sent: &str,
-    ) -> Result<Resolved<'a, R>, PathRefusal> {
+    ) -> Result<ResolvedPath<'a>, PathRefusal> {
         let route_of = |reading: &str| Some(self.route(routes, host, method, reading)?.route);
         let error = match canonical(sent) {
             Ok(filed) => {
@@ -122,39 +109,42 @@ impl Router {
                             others.any(|other| is_other_guard(other, matched.route, method))
                         })
                     });
-                return Ok(Resolved { matched, filed, forwards_filed, is_ambiguous: false });
+                return Ok(ResolvedPath { matched, filed, forwards_filed, is_ambiguous: false });
             }
             Err(error) => error,
         };
+
         // The path has no canonical form, so it is accepted only if all of its readings are harmless.
         readings::check_decoded(sent)?;
         let filed = readings::normalised(sent);
         let matched = self.route(routes, host, method, &filed).ok_or(error)?;
-        let routing = matched.route.routing();
-        let is_ambiguous = match routing.ambiguous_paths {
+        let route = matched.route;
+        let is_ambiguous = match route.ambiguous_paths {
             AmbiguousPaths::Check => true,
             AmbiguousPaths::Allow => false,
             AmbiguousPaths::Refuse => return Err(error.into()),
         };
+
         // `"allow"` on a route that ends in `{*rest}` does not say how the upstream reads the paths of other
         // routes below it. So for such a route, the readings with decoded slashes are always checked.
-        let is_tree = matches!(routing.matcher.path.segments().last(), Some(Segment::Rest(_)));
+        let is_tree = matches!(route.matcher.path.segments().last(), Some(Segment::Rest(_)));
         let all_readings = readings::of_ambiguous(sent, is_ambiguous || is_tree)
             .ok_or(PathRefusal::TooManyReadings)?;
-        let is_harmless = |other: &Arc<R>| {
-            !is_other_guard(other, matched.route, method)
-                && other.routing().upstream == routing.upstream
+        let is_harmless = |other: &Arc<Route>| {
+            !is_other_guard(other, route, method) && other.upstream.name == route.upstream.name
         };
         if !all_readings.iter().all(|reading| route_of(reading).is_some_and(is_harmless)) {
             return Err(PathRefusal::OtherRoute);
         }
+
         let filed = (filed != sent).then_some(filed);
-        Ok(Resolved { matched: Some(matched), filed, forwards_filed: false, is_ambiguous })
+        Ok(ResolvedPath { matched: Some(matched), filed, forwards_filed: false, is_ambiguous })
     }
 }
 
 /// Whether `other` is a different route than `route`, and enforces a guard for this method. A guard in shadow
 /// mode protects nothing.
-fn is_other_guard<R: Routed>(other: &Arc<R>, route: &Arc<R>, method: &str) -> bool {
-    !Arc::ptr_eq(other, route) && other.mode_for(method) == Some(Mode::Enforce)
+fn is_other_guard(other: &Arc<Route>, route: &Arc<Route>, method: &str) -> bool {
+    !Arc::ptr_eq(other, route)
+        && other.guard_for(method).is_some_and(|guard| guard.mode == Mode::Enforce)
 }

@@ -34,6 +34,7 @@ pub(super) fn listener(document: ListenerDocument) -> Listener {
         max_streams: document.max_streams.value,
         max_resets: document.max_resets.value,
         access_log: document.access_log.value,
+        access_log_request: document.access_log_request.value,
     }
 }
 

@@ -36,7 +36,6 @@ pub(crate) fn check(figment: &Figment, report: &Report) -> (Settings, Option<Sec
     let fitted =
         memory::fit(ControlGroup::of_process(), &mut listener, &mut overload, &mut plugin_limits);
     let settings = Settings {
-        access_log_request: listener.access_log_request.value,
         listener: listener::listener(listener),
         tls,
         overload: listener::overload(overload, fitted),

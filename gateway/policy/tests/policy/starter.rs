@@ -1,7 +1,9 @@
 //! The policies that `oncegate init` writes, and the settings that they need.
 
+use std::collections::HashMap;
+
 use oncegate_policy::init::{
-    Api, Caller, RECIPES, Setup, Starter, Write, first_policy, needs_caller, parse_upstream,
+    Api, Caller, RECIPES, Setup, Write, first_policy, needs_caller, parse_upstream,
 };
 use oncegate_policy::loading::LoadedConfig;
 use oncegate_policy::matching::PathPattern;
@@ -11,21 +13,29 @@ use crate::support::{BASE, ROUTE, load_valid, policy_with, problems};
 
 const KEY: &str = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
 
-fn starter(api: &str, caller: &str) -> Result<Starter, String> {
-    Ok(Starter {
+fn setup_of(api: &str, caller: &str) -> Result<Setup, String> {
+    Ok(Setup {
         upstream: parse_upstream("http://app:3000")?,
         listen: None,
         api: api.parse::<Api>()?,
-        caller: caller.parse::<Caller>()?,
+        caller: Some(caller.parse::<Caller>()?),
+        user_check: None,
+        tenant: Vec::new(),
         sender: "standard",
+        key_header: None,
         operations: None,
+        declared_key_headers: HashMap::new(),
+        receipts: Vec::new(),
+        store: None,
+        replaced: None,
     })
 }
 
 #[track_caller]
-fn load(starter: &Starter) -> LoadedConfig {
-    let policy = first_policy(starter, &Setup::default(), KEY);
-    let text = policy.unwrap_or_else(|error| panic!("{error}: {starter:?}")).text;
+fn load(setup: &Setup) -> LoadedConfig {
+    let policy = first_policy(setup, KEY);
+    let text =
+        policy.unwrap_or_else(|error| panic!("{error}: {:?}, {:?}", setup.api, setup.caller)).text;
     let loaded = load_valid(&[("oncegate.toml", &text)], &[]);
     assert_eq!(loaded.policy.warnings, [], "{text}");
     loaded
@@ -48,7 +58,7 @@ fn every_combination_loads_without_a_warning_and_has_a_route_for_every_request()
         for caller in
             ["authorization", "header:X-Api-Key", "cookie:id", "authorization,cookie:id", "anyone"]
         {
-            let loaded = load(&starter(&api, caller).expect("valid"));
+            let loaded = load(&setup_of(&api, caller).expect("valid"));
             for (method, path) in
                 [("GET", "/"), ("POST", "/a/b"), ("DELETE", "/mcp"), ("MKCOL", "/api")]
             {
@@ -68,7 +78,7 @@ fn every_recipe_fits_each_caller_another_path_and_any_other_recipe() {
         let (name, summary) = (recipe.name, recipe.summary());
         assert!((10..=76).contains(&summary.len()) && !summary.ends_with('.'), "{name}: {summary}");
         for caller in callers {
-            let loaded = load(&starter(&format!("{name}:/moved"), caller).expect("valid"));
+            let loaded = load(&setup_of(&format!("{name}:/moved"), caller).expect("valid"));
             for route in loaded.policy.routes.iter().filter(|route| route.guard.is_some()) {
                 assert!(route.matcher.path.as_str().starts_with("/moved"), "{name}: {route:?}");
             }
@@ -79,8 +89,8 @@ fn every_recipe_fits_each_caller_another_path_and_any_other_recipe() {
             RECIPES.iter().map(|other| other.name).filter(|other| !other.starts_with(name));
         for other in others.filter(|other| *other > name && joinable(other) && joinable(&name)) {
             let loaded =
-                load(&starter(&format!("{name}:/a,{other}:/b"), "authorization").expect("valid"));
-            let alone = load(&starter(&format!("{other}:/b"), "authorization").expect("valid"));
+                load(&setup_of(&format!("{name}:/a,{other}:/b"), "authorization").expect("valid"));
+            let alone = load(&setup_of(&format!("{other}:/b"), "authorization").expect("valid"));
             let timeout = |loaded: &LoadedConfig| {
                 let mut routes = loaded.policy.routes.iter();
                 routes
@@ -98,10 +108,10 @@ fn every_recipe_fits_each_caller_another_path_and_any_other_recipe() {
 
 #[test]
 fn a_recipe_that_knows_its_caller_keeps_its_scope() {
-    let outbound = starter("outbound", "anyone").expect("valid");
+    let outbound = setup_of("outbound", "anyone").expect("valid");
     assert!(!needs_caller(&outbound.api) && needs_caller(&"webhooks,json".parse().expect("valid")));
-    let setup = Setup { keeps_scopes: true, ..Setup::default() };
-    let policy = first_policy(&outbound, &setup, KEY).expect("a policy");
+    let setup = Setup { caller: None, ..outbound };
+    let policy = first_policy(&setup, KEY).expect("a policy");
     let guard = policy.loaded.policy.routes[0].guard.as_ref().expect("a guard");
     assert_eq!(guard.scope.header(), Some("authorization"));
 }
@@ -128,9 +138,9 @@ fn an_upstream_may_be_written_without_its_scheme() {
 fn what_finds_and_opens_records_is_kept_from_the_replaced_file() {
     const OLD_KEY: &str = "BBECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
     let replace = |api: &str, old: &str| {
-        let mut setup = Setup::default();
+        let mut setup = setup_of(api, "cookie:id").expect("valid");
         (setup.store, setup.replaced) = (Some("embedded:/new".to_owned()), Some(old.to_owned()));
-        first_policy(&starter(api, "cookie:id").expect("valid"), &setup, KEY)
+        first_policy(&setup, KEY)
     };
     let dotted = format!(
         "store.url = 'redis://127.0.0.1:9'\nsealing = {{ current = 'a' }}\nsealing_keys.a = '{OLD_KEY}'\n"
@@ -167,8 +177,8 @@ fn an_answer_that_cannot_give_a_good_policy_is_refused() {
         ("json", "anyone,cookie:id", "must be `authorization`"),
         ("json", "header:X-Forwarded-For", "would not be safe"),
     ] {
-        let error = starter(api, caller)
-            .and_then(|starter| Ok(first_policy(&starter, &Setup::default(), KEY)?.text))
+        let error = setup_of(api, caller)
+            .and_then(|setup| Ok(first_policy(&setup, KEY)?.text))
             .expect_err(expected);
         assert!(error.contains(expected) && !error.contains("secret"), "{error}");
     }
@@ -184,9 +194,9 @@ fn operations_get_distinct_names_and_equal_shapes_share_a_route() {
         method: "POST".to_owned(),
         path: PathPattern::parse(path).expect("a pattern"),
     });
-    let loaded = load(&Starter {
+    let loaded = load(&Setup {
         operations: Some(writes.into()),
-        ..starter("json", "anyone").expect("valid")
+        ..setup_of("json", "anyone").expect("valid")
     });
     let names = ["/a/1", "/b", "/c", "/d", "/e"].map(|path| operation_of(&loaded, "POST", path));
     assert_eq!(
@@ -259,8 +269,8 @@ fn missing_scope_is_an_exception_to_the_promise_and_needs_a_header() {
 proptest! {
     #[test]
     fn fuzz_what_the_operator_types_stays_text(path in "[a-z\"'\\\\#= \n{}\\]]{1,6}", name in "[a-z\"'#$\n]{1,6}") {
-        if let Ok(starter) = starter(&format!("mcp:/{path}"), &format!("cookie:{name}")) {
-            let loaded = load(&starter);
+        if let Ok(setup) = setup_of(&format!("mcp:/{path}"), &format!("cookie:{name}")) {
+            let loaded = load(&setup);
             let route = &loaded.policy.routes[0];
             prop_assert_eq!(route.matcher.path.as_str(), format!("/{}", path.trim_end()));
             prop_assert_eq!(route.guard.as_ref().and_then(|guard| guard.scope.cookie()), Some(name.trim()));

@@ -8,7 +8,7 @@ use std::path::Path;
 use oncegate_config::shell_word;
 use oncegate_config::terminal::print_stderr;
 use oncegate_policy::definitions::{AuthMethod, KeyKind, TestRequest};
-use oncegate_policy::init::{FirstPolicy, Starter, needs_caller};
+use oncegate_policy::init::{FirstPolicy, Setup, needs_caller};
 use oncegate_policy::routes::{Guard, Mode, PolicySet, Route};
 use oncegate_rules::review::overlap_command;
 use oncegate_server::carry_over::Carried;
@@ -23,7 +23,7 @@ const TEST_SEGMENT: &str = "oncegate-test";
 pub(super) fn print(
     out: &mut impl Write,
     file: &Path,
-    starter: &Starter,
+    setup: &Setup,
     policy: &FirstPolicy,
     keys: &Result<Carried, String>,
 ) -> io::Result<()> {
@@ -60,8 +60,7 @@ pub(super) fn print(
         )?;
     }
     let mut guards = policy.loaded.policy.routes.iter().filter_map(|route| route.guard.as_ref());
-    if needs_caller(&starter.api)
-        && guards.any(|guard| guard.scope.header() == Some("authorization"))
+    if needs_caller(&setup.api) && guards.any(|guard| guard.scope.header() == Some("authorization"))
     {
         writeln!(
             out,
@@ -74,7 +73,7 @@ pub(super) fn print(
             "A key with a bad credential gets 401. Send sign-in and refresh without a key, or without the old token or cookies."
         )?;
     }
-    if needs_caller(&starter.api) && has_content_keys_without_cookie(&policy.loaded.policy) {
+    if needs_caller(&setup.api) && has_content_keys_without_cookie(&policy.loaded.policy) {
         writeln!(
             out,
             "Visitors who all send your application's public key are one caller, and equal requests get the same response.\n\
@@ -117,7 +116,7 @@ pub(super) fn print(
             shell_word(&format!("http://{address}/"))
         )?,
     }
-    writeln!(out, "\nThen send your clients to {listen} instead of {}.", starter.upstream)?;
+    writeln!(out, "\nThen send your clients to {listen} instead of {}.", setup.upstream)?;
     if routes.routes.iter().any(|route| route.has_receipts()) {
         writeln!(out)?;
         for line in promise::summary(routes) {
@@ -127,7 +126,7 @@ pub(super) fn print(
             writeln!(out, "warning: {line}")?;
         }
     }
-    let advice = if starter.operations.is_some() {
+    let advice = if setup.operations.is_some() {
         "The routes are in shadow mode. After some traffic, run `oncegate shadow report`."
     } else if routes.routes.iter().any(|route| route.has_receipts()) {
         "For \"exactly once\", your application must keep receipts: docs/guide/receipts.md shows how."

@@ -296,8 +296,7 @@ mod tests {
 
     fn origin() -> Origin {
         let wanted = Quick { upstream: "http://127.0.0.1:9".to_owned(), ..Quick::default() };
-        let limits = Default::default();
-        let policy = quick(&wanted, &limits, &Environment::default()).expect("a policy").policy;
+        let policy = quick(&wanted, &Environment::default()).expect("a policy").policy;
         let guarded = policy.routes.iter().find(|route| route.guard.is_some());
         let route = Arc::clone(guarded.expect("a guarded route"));
         let asked = KeptKey { key: Key::parse("k").expect("a key"), scope: None, host: None };

@@ -27,7 +27,7 @@ pub(crate) fn find_route<'a>(
     host: &str,
     parts: &mut Parts,
 ) -> Result<Option<MatchedRoute<'a>>, Problem> {
-    let ResolvedPath { matched, filed, forwards_filed, is_ambiguous, .. } =
+    let ResolvedPath { matched, filed, forwards_filed, is_ambiguous } =
         policy.resolve(host, parts.method.as_str(), parts.uri.path()).map_err(refusal)?;
     match filed {
         Some(path) if forwards_filed => replace_path(parts, path)?,

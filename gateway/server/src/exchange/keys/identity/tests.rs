@@ -20,8 +20,7 @@ const BODY: &str = r#"{"amount": 5.0, "to": "ü", "sent_at": 1}"#;
 /// The policy of a gateway without a policy file. Its scope is the `Authorization` header.
 fn policy() -> LoadedConfig {
     let quick = Quick { upstream: UPSTREAM.to_owned(), ..Quick::default() };
-    let limits = Default::default();
-    oncegate_policy::loading::quick(&quick, &limits, &Environment::default()).expect("a policy")
+    oncegate_policy::loading::quick(&quick, &Environment::default()).expect("a policy")
 }
 
 fn request(headers: &[(&str, &str)], body: &[u8]) -> plugin_host::Request {
