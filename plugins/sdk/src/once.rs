@@ -22,6 +22,8 @@ impl<T> Once<T> {
     /// Stores the plugin. An instance is configured only once, so a second call is ignored.
     pub fn set(&self, plugin: T) {
         let _ = self.0.set(plugin);
+        #[cfg(all(target_arch = "wasm32", not(feature = "key")))]
+        crate::arena::keep_blocks();
     }
 
     /// Returns the plugin. This fails before `configure`, but the gateway always calls `configure`

@@ -15,6 +15,7 @@ use sha2::{Digest, Sha256};
 use super::flaw::Flaw;
 use super::{number, string};
 use crate::body::yielding;
+use crate::json_scanner::end_of_container;
 
 /// The first byte of a token. It occurs nowhere in plain text, because canonical text has no control characters.
 pub(super) const MARK: u8 = 0;
@@ -90,11 +91,13 @@ impl<'a> Text<'a> {
 
     /// The positions of the items of an array, or of the members of an object with their names.
     pub(super) fn children(self) -> impl Iterator<Item = Range<usize>> {
+        let has_tokens = memchr(MARK, self.0).is_some();
         let mut start = 1;
         std::iter::from_fn(move || {
             // Another child needs at least one byte before the closing bracket. If there is none, as in `[]` or after
             // the last child, `?` ends the iteration.
-            let child = start..(start + 1 < self.0.len()).then(|| end_of_child(self.0, start))?;
+            let child = start
+                ..(start + 1 < self.0.len()).then(|| end_of_child(self.0, start, has_tokens))?;
             start = child.end + 1;
             Some(child)
         })
@@ -233,7 +236,7 @@ pub(super) fn is_same(left: &[u8], right: &[u8], moved: &[u8]) -> bool {
 }
 
 /// The position of the comma or bracket after the item or member at `at`.
-fn end_of_child(text: &[u8], mut at: usize) -> usize {
+fn end_of_child(text: &[u8], mut at: usize, has_tokens: bool) -> usize {
     let mut depth = 0_usize;
     loop {
         yielding::step();
@@ -241,6 +244,10 @@ fn end_of_child(text: &[u8], mut at: usize) -> usize {
             b',' | b']' | b'}' if depth == 0 => return at,
             b'"' => at = string::end(text, at) - 1,
             MARK => at += Token::read(&text[at..]).size() - 1,
+            // The scanner is faster, but would mistake the payload of a token for text.
+            b'[' | b'{' if !has_tokens => {
+                at = end_of_container(text, at).expect("the writer has closed it") - 1;
+            }
             b'[' | b'{' => depth += 1,
             b']' | b'}' => depth -= 1,
             _ => {}

@@ -5,6 +5,7 @@
 use std::cmp::Ordering;
 
 use super::copy::append_of;
+use crate::json_scanner::word_at;
 
 /// A word with 1 in each byte. Multiplied by a byte, it has that byte eight times.
 const ONES: u64 = u64::from_le_bytes([1; 8]);
@@ -140,11 +141,6 @@ pub(super) fn short_sort_key(window: &StringWindow, length: usize) -> Option<u64
 /// which come last in UTF-16. In UTF-8 those begin with 0xEE or 0xEF, so these two are moved above all other bytes.
 fn rank(byte: u8) -> u8 {
     if matches!(byte, 0xee | 0xef) { byte + 0x10 } else { byte }
-}
-
-#[inline(always)]
-fn word_at(text: &[u8], at: usize) -> Option<u64> {
-    Some(u64::from_le_bytes(*text.get(at..)?.first_chunk()?))
 }
 
 /// The index of the first quote, backslash or control character in eight bytes.

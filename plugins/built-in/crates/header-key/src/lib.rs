@@ -44,6 +44,9 @@ impl Plugin for HeaderKey {
         {
             manifest = manifest.takes_key_from(&plugin.key.header);
         }
+        if !plugin.key.required {
+            manifest.attributes.push(("passes-without-header".into(), plugin.key.header.clone()));
+        }
         Ok((plugin, manifest))
     }
 

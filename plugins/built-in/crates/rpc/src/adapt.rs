@@ -13,7 +13,9 @@ use oncegate_plugin_sdk::protocol::{Edit, GatewayRefusal, Replay};
 use oncegate_plugin_sdk::{request, tools};
 
 use crate::json::Json;
-use crate::message::{BATCH_MAX, Kind, Message, answer_body, comparable, is_stream, request_body};
+use crate::message::{
+    BATCH_MAX, Kind, Message, answer_body, comparable, is_stream, request_body, sha256,
+};
 use crate::request::{Call, Request};
 use crate::settings::{Dialect, Settings};
 use crate::{key, refuse, task};
@@ -23,6 +25,9 @@ const PROGRESS: &str = "notifications/progress";
 
 /// The label of a request's only guarded call. The fingerprint has already compared that call.
 const SOLE: &str = "sole";
+
+/// The longest text that the gateway makes canonical for a plugin.
+const CANONICAL_BYTES_MAX: usize = 1 << 20;
 
 /// One call of the first request or of the retry.
 struct Entry<'a> {
@@ -180,16 +185,18 @@ fn entries<'a>(request: &Request<'a>) -> Vec<Entry<'a>> {
 /// run into each other.
 fn digest(call: &Call<'_>) -> String {
     let written = String::from_utf8_lossy(call.arguments.map_or(b"{}", |json| json.text));
-    let canonical = tools::canonical_json(&written).unwrap_or_else(|_| written.into_owned());
+    let is_short = written.len() <= CANONICAL_BYTES_MAX;
+    let canonical = is_short.then(|| tools::canonical_json(&written).ok()).flatten();
+    let canonical = canonical.as_deref().unwrap_or(&written);
     // As in the fingerprint, there is one form for "no arguments".
-    let arguments = if ["null", "[]"].contains(&canonical.as_str()) { "{}" } else { &canonical };
+    let arguments = if ["null", "[]"].contains(&canonical) { "{}" } else { canonical };
     let key = key::sent(call).ok().flatten().unwrap_or_default();
     let mut framed = Vec::new();
     for part in [&*call.method, &*call.tool, &key, arguments] {
         framed.extend((part.len() as u64).to_be_bytes());
         framed.extend(part.as_bytes());
     }
-    tools::hex(&tools::sha256(&framed)[..16])
+    tools::hex(&sha256(&framed)[..16])
 }
 
 /// Parses what `remember` wrote for the first request.

@@ -15,7 +15,7 @@ use oncegate_plugin_sdk::{
 };
 
 use crate::key;
-use crate::message::{comparable, request_body};
+use crate::message::{comparable, request_body, sha256};
 use crate::request::{AMBIGUOUS, Call, Request};
 use crate::settings::{Dialect, Settings};
 
@@ -173,7 +173,7 @@ fn content(
         // The body has no canonical form, for example because the arguments repeat a field (`DuplicateName`) or
         // have half a surrogate pair (reported as `TooLarge`). So hash the arguments byte for byte.
         Err(_) if may_hash_raw_text && body::json_sha256().is_err() => {
-            Part::Bytes(tools::sha256(raw_text))
+            Part::Bytes(sha256(raw_text))
         }
         // The body has a canonical form, so the error is a real `TooLarge`. Outside a batch the pointer is
         // always the same, so the gateway can hash the arguments.

@@ -27,6 +27,23 @@ pub(crate) struct Members<'a, const N: usize> {
     pub(crate) is_ambiguous: bool,
 }
 
+impl<'a, const N: usize> Members<'a, N> {
+    const NONE: Self = Self { values: [None; N], is_ambiguous: false };
+
+    /// Takes note of one member of the object, if `names` has its name.
+    fn add(&mut self, names: [&str; N], name: Option<Json<'a>>, value: Json<'a>) {
+        let Some(name) = name.and_then(Json::string) else { return };
+        for (wanted, found) in names.into_iter().zip(&mut self.values) {
+            if name == wanted {
+                // If a value was found before, the name is repeated.
+                self.is_ambiguous |= found.replace(value).is_some();
+            } else {
+                self.is_ambiguous |= name.chars().map(fold).eq(wanted.chars().map(fold));
+            }
+        }
+    }
+}
+
 /// A lookup met a member on which parsers disagree; see [`Members::is_ambiguous`].
 #[derive(Debug)]
 pub(crate) struct Ambiguous;
@@ -79,9 +96,35 @@ impl<'a> Json<'a> {
 
     /// Looks up the fields with these names. `None` if this value is not a well-formed object.
     pub(crate) fn members<const N: usize>(self, names: [&str; N]) -> Option<Members<'a, N>> {
-        let mut values = [None; N];
-        let is_ambiguous = self.find_members(&names, &mut values)?;
-        Some(Members { values, is_ambiguous })
+        let mut members = Members::NONE;
+        self.visit(b'{', &mut |name, value| members.add(names, name, value))?;
+        Some(members)
+    }
+
+    /// As [`Self::members`], and also looks up `inner_names` in the field `outer`. That takes one pass over the
+    /// text instead of two. The second result is `None` if that field is not a well-formed object.
+    pub(crate) fn nested_members<const N: usize, const M: usize>(
+        self,
+        names: [&str; N],
+        outer: &str,
+        inner_names: [&str; M],
+    ) -> Option<(Members<'a, N>, Option<Members<'a, M>>)> {
+        self.text.starts_with(b"{").then_some(())?;
+        let mut members = Members::NONE;
+        let mut inner = None;
+
+        let mut scanner = Scanner::new(self.text);
+        scanner.open(&mut |name, scanner| {
+            let name = name.map(|name| self.child(name));
+            let mut value = None;
+            if name.and_then(Self::string).as_deref() == Some(outer) {
+                (value, inner) = self.next_object(scanner, inner_names).unzip();
+            }
+            let value = value.or_else(|| scanner.unchecked_value())?;
+            members.add(names, name, self.child(value));
+            Some(())
+        })?;
+        scanner.peek().is_none().then_some((members, inner))
     }
 
     /// The first `count_max` elements of an array; `None` for any other value.
@@ -114,33 +157,37 @@ impl<'a> Json<'a> {
         Ok(Some(value))
     }
 
-    /// Puts the value of each of `names` at the same index of `values`, and returns whether one of the names is
-    /// ambiguous. `None` if this value is not a well-formed object.
-    fn find_members(self, names: &[&str], values: &mut [Option<Self>]) -> Option<bool> {
-        let mut is_ambiguous = false;
-        self.visit(b'{', &mut |name, value| {
-            let Some(name) = name.and_then(Self::string) else { return };
-            for (wanted, found) in names.iter().zip(values.iter_mut()) {
-                if name == *wanted {
-                    // If a value was found before, the name is repeated.
-                    is_ambiguous |= found.replace(value).is_some();
-                } else {
-                    is_ambiguous |= name.chars().map(fold).eq(wanted.chars().map(fold));
-                }
-            }
+    /// Skips the next value if it is a well-formed object, and returns its span and its fields with these names.
+    /// `scanner` reads the text of `self`.
+    fn next_object<const N: usize>(
+        self,
+        scanner: &mut Scanner<'a>,
+        names: [&str; N],
+    ) -> Option<(Span, Members<'a, N>)> {
+        (scanner.peek()? == b'{').then_some(())?;
+        let mut members = Members::NONE;
+        let mut ahead = scanner.clone();
+        let span = ahead.children(&mut |name, value| {
+            members.add(names, name.map(|name| self.child(name)), self.child(value));
         })?;
-        Some(is_ambiguous)
+        *scanner = ahead;
+        Some((span, members))
     }
 
     /// Calls `each` with the name and the value of each child; the elements of an array have no name. `opener`
     /// is `[` or `{`. Returns `None` if the value does not begin with it, or is malformed.
     fn visit(self, opener: u8, each: &mut dyn FnMut(Option<Self>, Self)) -> Option<()> {
         (self.text.first() == Some(&opener)).then_some(())?;
-        let child = |span: Span| Self { start: self.start + span.start, text: &self.text[span] };
         let mut scanner = Scanner::new(self.text);
-        scanner.children(&mut |name, value| each(name.map(child), child(value)))?;
+        scanner.children(&mut |name, value| {
+            each(name.map(|name| self.child(name)), self.child(value))
+        })?;
         // Nothing may follow the closing bracket.
         scanner.peek().is_none().then_some(())
+    }
+
+    fn child(self, span: Span) -> Self {
+        Self { start: self.start + span.start, text: &self.text[span] }
     }
 }
 
@@ -221,6 +268,21 @@ mod tests {
         fn fuzz_every_value_is_found_as_serde_json_reads_it(value in any_json(), pretty: bool) {
             let text = if pretty { format!(" {value:#}\n") } else { value.to_string() };
             assert_same(text.as_bytes(), json(&text), &value);
+        }
+
+        #[test]
+        fn fuzz_one_pass_finds_what_two_find(
+            text in r#"\{("[aAb]":(1|\[1\]|\{("[aAb]":(1|\{\}|\[\}),){0,2}("b":2)?[}\]]),){0,3}"c":1\}"#,
+        ) {
+            fn shown(members: Members<'_, 1>) -> (Option<Range<usize>>, bool) {
+                (members.values[0].map(Json::range), members.is_ambiguous)
+            }
+            let in_one = json(&text).nested_members(["a"], "a", ["b"]);
+            let in_two = json(&text).members(["a"]).map(|outer| {
+                let inner = outer.values[0].and_then(|value| value.members(["b"]));
+                (shown(outer), inner.map(shown))
+            });
+            prop_assert_eq!(in_one.map(|(outer, inner)| (shown(outer), inner.map(shown))), in_two);
         }
 
         #[test]

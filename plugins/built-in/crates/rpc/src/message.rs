@@ -2,13 +2,15 @@
 
 use std::borrow::Cow;
 
-use oncegate_plugin_sdk::body::BodyError;
 use oncegate_plugin_sdk::{answer, body, tools};
 
 use crate::json::Json;
 
 /// The largest number of messages that are read from one batch.
 pub(crate) const BATCH_MAX: usize = 10_000;
+
+/// The most bytes that the gateway accepts in one call of its functions.
+const TRANSFER_BYTES_MAX: usize = 2 << 20;
 
 /// One message of the server.
 pub(crate) struct Message<'a> {
@@ -77,13 +79,13 @@ pub(crate) fn comparable(id: Json<'_>) -> Cow<'_, [u8]> {
 
 /// The body of the current request.
 pub(crate) fn request_body() -> Result<Vec<u8>, String> {
-    read_all(body::size, body::read).map_err(|_| "the request body is not available".into())
+    body::read_all().map_err(|_| "the request body is not available".into())
 }
 
 /// The upstream's current message: the body of an ordinary response, or one event or line of a stream. `None`
 /// if it is larger than the gateway keeps.
 pub(crate) fn answer_body() -> Option<Vec<u8>> {
-    read_all(answer::size, answer::read).ok()
+    answer::read_all().ok()
 }
 
 /// Whether the response is a stream of messages (server-sent events or JSON lines), judged by its media type.
@@ -94,15 +96,12 @@ pub(crate) fn is_stream() -> bool {
     kinds.iter().any(|kind| essence.contains(kind))
 }
 
-/// Reads a whole body. `read` returns at most 64 KiB at a time, whatever length is asked for.
-fn read_all(
-    size: fn() -> Result<u64, BodyError>,
-    read: fn(u64, u32) -> Result<Vec<u8>, BodyError>,
-) -> Result<Vec<u8>, BodyError> {
-    let size = usize::try_from(size()?).map_err(|_| BodyError::TooLarge)?;
-    let mut bytes = Vec::with_capacity(size);
-    while bytes.len() < size {
-        bytes.extend(read(bytes.len() as u64, u32::MAX)?);
+/// The SHA-256 of bytes of any length. If they are too long for one call, it is that of the digests of their pieces.
+/// **The result is part of keys and fingerprints.**
+pub(crate) fn sha256(bytes: &[u8]) -> Vec<u8> {
+    if bytes.len() <= TRANSFER_BYTES_MAX {
+        return tools::sha256(bytes);
     }
-    Ok(bytes)
+    let digests: Vec<u8> = bytes.chunks(TRANSFER_BYTES_MAX).flat_map(tools::sha256).collect();
+    tools::sha256(&digests)
 }

@@ -4,7 +4,7 @@
 
 use std::borrow::Cow;
 
-use crate::json::Json;
+use crate::json::{Json, Members};
 use crate::message::BATCH_MAX;
 use crate::settings::{Dialect, Settings, Sources};
 
@@ -31,8 +31,8 @@ pub(crate) struct Call<'a> {
     pub(crate) arguments: Option<Json<'a>>,
     /// MCP's `_meta`.
     pub(crate) meta: Option<Json<'a>>,
-    /// Whether MCP's `params` have `task`.
-    pub(crate) asks_for_task: bool,
+    /// The `params` of MCP's `tools/call`.
+    tool_params: Option<Json<'a>>,
     /// Whether it calls a method or tool that the policy neither guards nor exempts.
     pub(crate) is_unlisted: bool,
     /// Where the call's key comes from. `None` if the call is not guarded.
@@ -101,10 +101,17 @@ impl<'a> Call<'a> {
         token.filter(|token| token.is_string() || token.is_number())
     }
 
+    /// Whether MCP's `params` have `task`. It is not read with the other fields, because no key depends on it: an
+    /// ambiguous `task` is no reason to refuse the call, and counts as present.
+    pub(crate) fn asks_for_task(&self) -> bool {
+        self.tool_params.is_some_and(|params| !matches!(params.at(&["task"]), Ok(None)))
+    }
+
     /// Fills in this call from one message. The fields that were read before an error stay set.
     fn read(&mut self, json: Json<'a>, settings: &'a Settings) -> Result<(), &'static str> {
-        let members = json.members(["id", "method", "params"]);
-        let members = members.ok_or("A JSON-RPC message must be an object.")?;
+        let of_tool = ["name", "arguments", "_meta"];
+        let found = json.nested_members(["id", "method", "params"], "params", of_tool);
+        let (members, of_tool) = found.ok_or("A JSON-RPC message must be an object.")?;
         let [id, method, params] = members.values;
         let is_valid = |id: &Json<'_>| id.is_string() || id.is_number() || id.is_null();
         // A message without `method` is the client's response to the server, so nothing is sent back for its
@@ -120,7 +127,8 @@ impl<'a> Call<'a> {
         let name = match settings.dialect {
             Dialect::JsonRpc => Some(&self.method),
             Dialect::Mcp if self.method == "tools/call" => {
-                self.read_tool(params)?;
+                self.read_tool(of_tool)?;
+                self.tool_params = params;
                 Some(&self.tool)
             }
             Dialect::Mcp => None,
@@ -133,10 +141,9 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Reads the `params` of MCP's `tools/call`.
-    fn read_tool(&mut self, params: Option<Json<'a>>) -> Result<(), &'static str> {
+    /// Reads the fields `name`, `arguments` and `_meta` in the `params` of MCP's `tools/call`.
+    fn read_tool(&mut self, members: Option<Members<'a, 3>>) -> Result<(), &'static str> {
         const NO_NAME: &str = "The params of tools/call must be an object with a string `name`.";
-        let members = params.and_then(|params| params.members(["name", "arguments", "_meta"]));
         let members = members.ok_or(NO_NAME)?;
         if members.is_ambiguous {
             return Err(AMBIGUOUS);
@@ -144,9 +151,6 @@ impl<'a> Call<'a> {
         let [name, arguments, meta] = members.values;
         self.tool = name.and_then(Json::string).ok_or(NO_NAME)?;
         (self.arguments, self.meta) = (arguments, meta);
-        // `task` is looked up separately, because no key depends on it: an ambiguous `task` is no reason to
-        // refuse the call, and counts as present.
-        self.asks_for_task = params.is_some_and(|params| !matches!(params.at(&["task"]), Ok(None)));
         Ok(())
     }
 }

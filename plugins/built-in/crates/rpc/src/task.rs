@@ -24,7 +24,7 @@ pub(crate) fn refusal(
 ) -> Option<GatewayRefusal> {
     let task = task_id(result)?;
     let declares_tasks = retry.meta.is_some_and(|meta| matches!(meta.at(&CAPABILITY), Ok(Some(_))));
-    let advice = match (retry.asks_for_task || declares_tasks, is_other_session) {
+    let advice = match (retry.asks_for_task() || declares_tasks, is_other_session) {
         (true, false) => return None,
         (_, true) => "Fetch its result in the session that started it.",
         (false, false) => "Fetch its result with a client that supports tasks.",
