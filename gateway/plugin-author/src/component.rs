@@ -328,8 +328,7 @@ pub(crate) fn load_failure(component: &str, error: &LoadError) -> Failure {
 
 /// Prints the plugin's warnings, and returns their number.
 pub(crate) fn print_warnings(plugin: &Plugin) -> usize {
-    let listed = plugin.warnings().into_iter().map(|warning| warning.to_string());
-    let warnings: Vec<String> = listed.chain(plugin.cut_reads().map(str::to_owned)).collect();
+    let warnings = plugin.warnings();
     warnings.iter().for_each(|warning| print_stderr(format_args!("warning: {warning}")));
     warnings.len()
 }

@@ -6,7 +6,6 @@ use crate::base::error::LoadError;
 use crate::base::limits::Limits;
 use crate::base::source::PluginSource;
 use crate::compile::compile_cache::{CacheCounts, CompileCache};
-use crate::messages::advice;
 use crate::plugin::Plugin;
 use crate::run::runtime::Runtime;
 
@@ -28,8 +27,7 @@ impl Host {
     /// Checks, compiles and configures a plugin, and tests it with sample requests. Compilation
     /// runs on the blocking pool, once for each content. An error leaves nothing behind.
     pub async fn load(&self, source: PluginSource) -> Result<Arc<Plugin>, LoadError> {
-        let loaded = Plugin::load(&self.0, source).await;
-        loaded.map(Arc::new).map_err(|error| advice::for_load(error, &self.0.limits))
+        Plugin::load(&self.0, source).await.map(Arc::new)
     }
 
     /// Lets compilations take functions from the cache file of a previous build, given the SHA-256

@@ -51,6 +51,7 @@ pub use body::yielding::yielding;
 pub use compile::compile_cache::{CacheCounts, CompileCache};
 pub use compile::static_link::link_libraries;
 pub use host::Host;
+pub use messages::cut_read::Message;
 pub use messages::transcript::{GuestMessage, divert_messages};
 pub use messages::warnings::Warning;
 pub use output::decision::{Decision, KeySource, Refusal, Tracking};

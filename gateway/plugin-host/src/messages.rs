@@ -1,6 +1,5 @@
 //! Text for a plugin's author and its operator: the plugin's log lines, warnings and advice.
 
-pub(crate) mod advice;
 pub(crate) mod cut_read;
 pub(crate) mod guest_log;
 pub(crate) mod transcript;

@@ -24,10 +24,8 @@ use sha2::{Digest, Sha256};
 use tokio::sync::SemaphorePermit;
 
 use crate::base::error::{DeriveError, LoadError};
-use crate::base::limits::Limits;
 use crate::base::manifest::Manifest;
 use crate::base::source::PluginSource;
-use crate::messages::advice;
 use crate::messages::warnings::Warning;
 use crate::output::decision::Decision;
 use crate::output::probing::{Finding, ProbeRequest, Question};
@@ -108,21 +106,6 @@ impl Plugin {
         self.environment.warnings.list()
     }
 
-    pub(crate) fn limits(&self) -> &Limits {
-        &self.runtime.limits
-    }
-
-    /// The message for a failed call of this plugin. If the call exceeded a limit, the message has that limit's value.
-    pub fn failure_text(&self, error: &DeriveError) -> String {
-        advice::failure(error, self.limits())
-    }
-
-    /// Warnings that the plugin has asked `read` for more than one call returns, and has not read the rest. There is at
-    /// most one for request bodies and one for response bodies.
-    pub fn cut_reads(&self) -> impl Iterator<Item = &'static str> {
-        self.environment.warnings.cut_reads()
-    }
-
     /// Adds a warning that only the caller can detect. It is logged the first time.
     pub fn add_warning(&self, warning: Warning) {
         self.environment.warnings.add(self.name(), warning);
@@ -154,7 +137,7 @@ impl Plugin {
     }
 
     /// Decides about a request, in a fresh instance or, with `reuse`, in an idle one. One in
-    /// [`Limits::recheck_one_in`] decisions is compared with that of a fresh
+    /// [`Limits::recheck_one_in`](crate::Limits::recheck_one_in) decisions is compared with that of a fresh
     /// instance. An invalid key from the client gives a refusal.
     ///
     /// # Errors
@@ -249,7 +232,7 @@ impl Plugin {
         match self.checker().decide(request).await {
             Ok(second) if second == *first => Ok(()),
             // A busy machine is not the plugin's fault.
-            Err(DeriveError::TimedOut | DeriveError::Overloaded) => Ok(()),
+            Err(DeriveError::TimedOut { .. } | DeriveError::Overloaded { .. }) => Ok(()),
             Ok(_) | Err(_) => Err(DeriveError::NonDeterministic),
         }
     }

@@ -2,12 +2,11 @@
 //!
 //! A plugin whose results vary could give a retry another key than the first attempt.
 
-use oncegate_plugin_host::{DeriveError, Plugin};
+use oncegate_plugin_host::DeriveError;
 use serde_json::{Value, json};
 
 /// The common result of two instances, or the failure as JSON.
 pub(crate) fn same_result<T: PartialEq>(
-    plugin: &Plugin,
     first: Result<T, DeriveError>,
     second: Result<T, DeriveError>,
 ) -> Result<T, Value> {
@@ -17,12 +16,12 @@ pub(crate) fn same_result<T: PartialEq>(
             Err(json!({ "failed": "two fresh instances disagree: it is not a pure function" }))
         }
         (Err(error), _) | (_, Err(error)) => {
-            let flag = if error == DeriveError::TimedOut {
+            let flag = if matches!(error, DeriveError::TimedOut { .. }) {
                 "; this command has `--wall-time`"
             } else {
                 ""
             };
-            Err(json!({ "failed": plugin.failure_text(&error) + flag, "code": error.code() }))
+            Err(json!({ "failed": format!("{error}{flag}"), "code": error.code() }))
         }
     }
 }

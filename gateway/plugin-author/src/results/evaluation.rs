@@ -43,7 +43,7 @@ async fn call_exports(plugin: &Plugin, recorded: &RecordedRequest) -> Evaluation
     // Two fresh instances must agree.
     let first = plugin.derive(request).await;
     let second = plugin.derive(request).await;
-    let decision = match same_result(plugin, first, second) {
+    let decision = match same_result(first, second) {
         Ok(decision) => decision,
         Err(json) => return Evaluation { json, failed: true, printed: Vec::new() },
     };
@@ -98,7 +98,7 @@ async fn evaluate_settle(
         return Ok(json!("the plugin does not export `settle`, so the route decides"));
     }
     let first = plugin.settle(request, answer).await;
-    same_result(plugin, first, plugin.settle(request, answer).await).map(|result| match result {
+    same_result(first, plugin.settle(request, answer).await).map(|result| match result {
         None => json!("left to the route"),
         Some(Settlement { meaning, keep, retention, attributes }) => {
             let mut json = json!({ "meaning": meaning_name(meaning), "keep_answer": keep });
@@ -123,11 +123,11 @@ async fn evaluate_probe(
         return Ok(json!("the plugin does not export `ask` and `judge`, so it cannot ask"));
     }
     let first = plugin.ask(question).await;
-    let Some(ask) = same_result(plugin, first, plugin.ask(question).await)? else {
+    let Some(ask) = same_result(first, plugin.ask(question).await)? else {
         return Ok(json!("the plugin cannot ask about this key"));
     };
     let first = plugin.judge(question, answer).await;
-    let finding = match same_result(plugin, first, plugin.judge(question, answer).await)? {
+    let finding = match same_result(first, plugin.judge(question, answer).await)? {
         Finding::Completed => "completed",
         Finding::NeverHappened => "never-happened",
         Finding::Unknown => "unknown",

@@ -31,21 +31,17 @@ pub(crate) async fn evaluate(
         && let Some(why) = recorded.refusal.clone().or_else(|| rejection(decision))
     {
         let first = refuse(plugin, request, &why).await;
-        results.push(("refuse", same_result(plugin, first, refuse(plugin, request, &why).await)));
+        results.push(("refuse", same_result(first, refuse(plugin, request, &why).await)));
     }
     let Some(answer) = &recorded.answer else { return results };
-    let remembered =
-        same_result(plugin, plugin.remember(request).await, plugin.remember(request).await);
+    let remembered = same_result(plugin.remember(request).await, plugin.remember(request).await);
     if exports.remember {
         results.push(("remember", remembered.clone().map(|bytes| text_or_base64(&bytes).into())));
     }
     let response = Response { answer, stream: recorded.messages.as_deref() };
     if exports.interpret {
         let first = response.interpret(plugin, request).await;
-        results.push((
-            "interpret",
-            same_result(plugin, first, response.interpret(plugin, request).await),
-        ));
+        results.push(("interpret", same_result(first, response.interpret(plugin, request).await)));
     }
     if exports.adapt
         && let Ok(remembered) = remembered
@@ -53,10 +49,7 @@ pub(crate) async fn evaluate(
         let retry = &view(plugin, recorded.retry.as_ref().unwrap_or(&recorded.request));
         let about = &Replay { remembered: remembered.into(), is_live: false };
         let first = response.adapt(plugin, retry, about).await;
-        results.push((
-            "adapt",
-            same_result(plugin, first, response.adapt(plugin, retry, about).await),
-        ));
+        results.push(("adapt", same_result(first, response.adapt(plugin, retry, about).await)));
     }
     results
 }

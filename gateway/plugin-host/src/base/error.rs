@@ -9,6 +9,8 @@ use std::time::Duration;
 use oncegate_core::KeyError;
 use wasmtime::{GcHeapOutOfMemory, PoolConcurrencyLimitError, ThrownException, Trap};
 
+use crate::base::advice;
+use crate::base::limits::Limits;
 use crate::base::trap;
 
 /// Why a plugin cannot be loaded. Each message names the rule, the numbers and the fix.
@@ -45,7 +47,7 @@ pub enum LoadError {
     )]
     CoreModule,
     /// Not WebAssembly, or something this engine does not run.
-    #[error("the component does not compile: {0}")]
+    #[error("the component does not compile: {_0}{}", advice::for_refusal(.0))]
     Compile(String),
     /// Compilation timed out.
     #[error(
@@ -147,6 +149,13 @@ fn list(problems: &[Problem]) -> String {
     problems.iter().map(Problem::to_string).collect::<Vec<_>>().join("; ")
 }
 
+fn size(bytes: usize) -> String {
+    match bytes.is_multiple_of(1 << 20) {
+        true => format!("{} MiB", bytes >> 20),
+        false => format!("{} KiB", bytes >> 10),
+    }
+}
+
 /// Why a plugin gave no decision for a request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DeriveError {
@@ -155,14 +164,33 @@ pub enum DeriveError {
     #[error("the plugin trapped{}{_0}", if .0.is_empty() { "" } else { ": " })]
     Trapped(String),
     /// Out of time.
-    #[error("the plugin exceeded its time limit (`plugin_limits.wall_time`)")]
-    TimedOut,
+    #[error(
+        "the plugin exceeded its time limit of {} ms (`plugin_limits.wall_time`)", limit.as_millis()
+    )]
+    TimedOut {
+        /// The limit of this call.
+        limit: Duration,
+    },
     /// Out of memory.
-    #[error("the plugin exceeded its memory limit (`plugin_limits.memory`)")]
-    MemoryLimit,
+    #[error(
+        "the plugin exceeded its memory limit of {} (`plugin_limits.memory`) or, rarely, its \
+         {table_elements} table elements (`plugin_limits.table_elements`)", size(*bytes)
+    )]
+    MemoryLimit {
+        /// The limit for all memories.
+        bytes: usize,
+        /// The limit for all tables.
+        table_elements: usize,
+    },
     /// Too many calls of host functions.
-    #[error("the plugin exceeded its limit of calls to the gateway")]
-    HostCalls,
+    #[error(
+        "the plugin exceeded its limit of {limit} calls to the gateway; read the body with one \
+         call of `read-all`, and log less"
+    )]
+    HostCalls {
+        /// The limit.
+        limit: u32,
+    },
     /// Its exports have other types than the interface. Detected during loading.
     #[error("the plugin's exports are not those of the interface: {0}")]
     WrongInterface(String),
@@ -180,8 +208,14 @@ pub enum DeriveError {
     #[error("two instances of the plugin disagree about the same request")]
     NonDeterministic,
     /// All instance slots are in use, and none became free in time.
-    #[error("too many plugin calls at once")]
-    Overloaded,
+    #[error(
+        "too many plugin calls at once: all {instances} instances are in use \
+         (`plugin_limits.instances`)"
+    )]
+    Overloaded {
+        /// The number of slots.
+        instances: u32,
+    },
 }
 
 impl DeriveError {
@@ -189,44 +223,54 @@ impl DeriveError {
     pub fn code(&self) -> &'static str {
         match self {
             Self::Trapped(_) => "trapped",
-            Self::TimedOut => "timed-out",
-            Self::MemoryLimit => "memory-limit",
-            Self::HostCalls => "host-calls",
+            Self::TimedOut { .. } => "timed-out",
+            Self::MemoryLimit { .. } => "memory-limit",
+            Self::HostCalls { .. } => "host-calls",
             Self::WrongInterface(_) => "wrong-interface",
             Self::InvalidOutput(_) | Self::BadKey(_) => "invalid-output",
             Self::Failed(_) => "failed",
             Self::NonDeterministic => "non-deterministic",
-            Self::Overloaded => "overloaded",
+            Self::Overloaded { .. } => "overloaded",
         }
     }
 
-    /// Classifies an error of wasmtime.
+    pub(crate) fn overloaded(limits: &Limits) -> Self {
+        Self::Overloaded { instances: limits.concurrent_instances }
+    }
+
+    /// Classifies an error of wasmtime in a call with these `limits`.
     ///
     /// `memory_denied`: the guest was refused memory during this call, which most languages turn
     /// into a trap. `last_error`: the last error that the guest logged or printed.
     pub(crate) fn from_call(
         error: &wasmtime::Error,
+        limits: &Limits,
         memory_denied: bool,
         last_error: &str,
     ) -> Self {
+        let timed_out = Self::TimedOut { limit: limits.wall_time };
+        let out_of_memory =
+            Self::MemoryLimit { bytes: limits.memory_bytes, table_elements: limits.table_elements };
+
         if let Some(abort) = error.downcast_ref::<Abort>() {
             return match abort {
-                Abort::Timeout => Self::TimedOut,
-                Abort::SlotNeeded => Self::Overloaded,
-                Abort::TooManyHostCalls => Self::HostCalls,
+                Abort::Timeout => timed_out,
+                Abort::SlotNeeded => Self::overloaded(limits),
+                Abort::TooManyHostCalls => Self::HostCalls { limit: limits.host_calls },
                 Abort::WrongPhase | Abort::NotDeclared | Abort::UnsupportedWasi => {
                     Self::Trapped(trap::describe(error, &abort.to_string()))
                 }
             };
         }
         if error.is::<PoolConcurrencyLimitError>() {
-            return Self::Overloaded;
+            return Self::overloaded(limits);
         }
+
         let uncaught = error.is::<ThrownException>().then_some(Trap::UncaughtException);
         match error.downcast_ref::<Trap>().copied().or(uncaught) {
-            Some(Trap::Interrupt | Trap::OutOfFuel) => Self::TimedOut,
-            Some(Trap::AllocationTooLarge) => Self::MemoryLimit,
-            _ if memory_denied || error.is::<GcHeapOutOfMemory<()>>() => Self::MemoryLimit,
+            Some(Trap::Interrupt | Trap::OutOfFuel) => timed_out,
+            Some(Trap::AllocationTooLarge) => out_of_memory,
+            _ if memory_denied || error.is::<GcHeapOutOfMemory<()>>() => out_of_memory,
             Some(trap) => Self::Trapped(trap::explain(error, trap, last_error)),
             // The guest returned, or passed to the host, something that is not a value of the
             // interface: not UTF-8, a wild pointer, a case that does not exist, too many bytes.
@@ -264,7 +308,8 @@ mod tests {
     #[test]
     fn errors_of_the_engine_are_recognised_by_type() {
         let check = |error: wasmtime::Error, denied: bool, code: &str| {
-            assert_eq!(DeriveError::from_call(&error, denied, "").code(), code, "{error:?}");
+            let failure = DeriveError::from_call(&error, &Limits::default(), denied, "");
+            assert_eq!(failure.code(), code, "{error:?}");
         };
         check(Abort::Timeout.into(), false, "timed-out");
         check(wasmtime::Error::from(Abort::Timeout).context("outer"), true, "timed-out");

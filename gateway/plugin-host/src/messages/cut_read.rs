@@ -8,8 +8,10 @@ use std::ops::Range;
 
 /// Whose body a plugin reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Message {
+pub enum Message {
+    /// The client's request.
     Request,
+    /// The upstream's response.
     Response,
 }
 

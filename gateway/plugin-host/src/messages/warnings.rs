@@ -4,7 +4,6 @@
 //! as "must be a JSON object". The host knows the real cause, and logs it once.
 
 use std::fmt;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
@@ -24,6 +23,8 @@ pub enum Warning {
     BodyNotDeclared,
     /// It uses this text, which is not a JSON pointer.
     BadPointer(String),
+    /// It reads only the beginning of such a body, although it has asked for more.
+    CutRead(Message),
     /// It asks for a longer retention than the route allows.
     RetentionCut {
         /// The route's operation.
@@ -47,6 +48,7 @@ impl Warning {
                 "it uses a string that is not a JSON pointer, so it finds nothing; a pointer is \
                  empty or begins with `/`, such as `/order/id`"
             }
+            Self::CutRead(message) => message.rule(),
             Self::RetentionCut { .. } => {
                 "it asks for a longer retention than `retention_max` of the route, so that limit \
                  applies"
@@ -73,7 +75,9 @@ impl fmt::Display for Warning {
                 write!(f, "{:?}: ", one_line(text.clone(), VALUE_BYTES_MAX))?;
                 f.write_str(self.rule())
             }
-            Self::BodyNotDeclared | Self::RetentionCut { .. } => f.write_str(self.rule()),
+            Self::BodyNotDeclared | Self::CutRead(_) | Self::RetentionCut { .. } => {
+                f.write_str(self.rule())
+            }
         }
     }
 }
@@ -82,16 +86,15 @@ impl fmt::Display for Warning {
 #[derive(Default)]
 pub(crate) struct Warnings {
     list: Mutex<Vec<Warning>>,
-    /// For each of [`Message::ALL`], whether the plugin has read only the beginning of such a body (see
-    /// `cut_read`). This is kept apart, because [`Warning`] is a released enum and cannot gain a variant.
-    cut_reads: [AtomicBool; 2],
 }
 
 impl Warnings {
     /// Logs and keeps a warning, unless it is a duplicate or the list is full.
     pub(crate) fn add(&self, plugin: &str, warning: Warning) {
         let mut known = self.lock();
-        if known.len() >= WARNINGS_MAX || known.iter().any(|known| known.repeats(&warning)) {
+        // A cut read can make two requests count as one, so it is always kept.
+        let is_full = known.len() >= WARNINGS_MAX && !matches!(warning, Warning::CutRead(_));
+        if is_full || known.iter().any(|known| known.repeats(&warning)) {
             return;
         }
         let rule = warning.rule();
@@ -100,7 +103,7 @@ impl Warnings {
                 tracing::warn!(plugin, operation, ?asked, ?max, rule, "a mistake in a plugin");
             }
             // The pointer is not logged, because it may hold what a client sent.
-            Warning::BodyNotDeclared | Warning::BadPointer(_) => {
+            Warning::BodyNotDeclared | Warning::BadPointer(_) | Warning::CutRead(_) => {
                 tracing::warn!(plugin, rule, "a mistake in a plugin");
             }
         }
@@ -109,18 +112,6 @@ impl Warnings {
 
     pub(crate) fn list(&self) -> Vec<Warning> {
         self.lock().clone()
-    }
-
-    pub(crate) fn add_cut_read(&self, plugin: &str, message: Message) {
-        if !self.cut_reads[message as usize].swap(true, Ordering::Relaxed) {
-            tracing::warn!(plugin, rule = message.rule(), "a mistake in a plugin");
-        }
-    }
-
-    pub(crate) fn cut_reads(&self) -> impl Iterator<Item = &'static str> {
-        let is_known =
-            |message: &Message| self.cut_reads[*message as usize].load(Ordering::Relaxed);
-        Message::ALL.into_iter().filter(is_known).map(Message::rule)
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<Warning>> {
@@ -146,6 +137,8 @@ mod tests {
             warnings.add("p", Warning::BadPointer(number.to_string()));
         }
         assert_eq!(warnings.list().len(), WARNINGS_MAX);
+        warnings.add("p", Warning::CutRead(Message::Request));
+        assert_eq!(warnings.list().last(), Some(&Warning::CutRead(Message::Request)));
     }
 
     #[test]

@@ -72,7 +72,7 @@ impl HealthTracker {
         self.calls.fetch_add(1, Ordering::Relaxed);
         match result {
             Ok(_) => self.mark_client(request.client()),
-            Err(DeriveError::Overloaded) => {}
+            Err(DeriveError::Overloaded { .. }) => {}
             Err(_) => {
                 self.failures.fetch_add(1, Ordering::Relaxed);
                 self.keep(FailedCall { request: Arc::clone(request), answer: answer.cloned() });
@@ -139,7 +139,11 @@ mod tests {
         tracker.count(&from("192.0.2.1", 0), None, &Ok(()));
         tracker.count(&from("192.0.2.1", 0), None, &Ok(()));
         tracker.count::<()>(&from("192.0.2.2", 0), None, &Err(DeriveError::Trapped(String::new())));
-        tracker.count::<()>(&from("192.0.2.2", 0), None, &Err(DeriveError::Overloaded));
+        tracker.count::<()>(
+            &from("192.0.2.2", 0),
+            None,
+            &Err(DeriveError::Overloaded { instances: 1 }),
+        );
         assert_eq!(tracker.health(), Health { calls: 4, failures: 1, clients: 1 });
         assert!(tracker.failed_calls().is_empty(), "nobody watches");
     }

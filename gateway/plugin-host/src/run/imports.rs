@@ -53,6 +53,8 @@ const TEXT_BYTES_MAX: usize = 8 * 1024;
 /// The host's data for one instance.
 pub(crate) struct HostState {
     pub(crate) environment: Arc<Environment>,
+    /// The limits of the current call.
+    pub(crate) limits: Limits,
     pub(crate) memory: MemoryLimiter,
     pub(crate) time_limit: TimeLimit,
     /// The request of the current call.
@@ -79,6 +81,7 @@ impl HostState {
             environment.frozen_time.map(|frozen_time| Box::new(FrozenWasi::new(frozen_time)));
         Self {
             environment,
+            limits: limits.clone(),
             memory: MemoryLimiter {
                 bytes: 0,
                 has_grown: false,
@@ -108,6 +111,7 @@ impl HostState {
 
     /// Resets the host's side for the next call. The guest keeps its memory.
     pub(crate) fn renew(&mut self, limits: &Limits) {
+        self.limits = limits.clone();
         self.time_limit = TimeLimit::start(limits);
         self.unbind();
         self.calls_left = limits.host_calls;
@@ -148,7 +152,7 @@ impl HostState {
         let missed = [self.missed_of_request.end(), self.missed_of_answer.end()];
         for (message, is_missed) in Message::ALL.into_iter().zip(missed) {
             if is_missed && has_returned {
-                self.environment.warnings.add_cut_read(&self.environment.name, message);
+                self.add_warning(Warning::CutRead(message));
             }
         }
         self.unbind();

@@ -54,7 +54,7 @@ impl Instance {
             // No value has crossed the interface yet, so this cannot be invalid output. The host must be out of
             // resources.
             let is_pool_full = matches!(failure, DeriveError::InvalidOutput(_));
-            if is_pool_full { DeriveError::Overloaded } else { failure }
+            if is_pool_full { DeriveError::overloaded(&store.data().limits) } else { failure }
         })?;
         let guest = compiled.exports.load(&mut store, &instance);
         let guest = guest.map_err(|error| DeriveError::WrongInterface(format!("{error:#}")))?;
@@ -207,7 +207,8 @@ impl Instance {
 /// Classifies wasmtime's error for a call, and logs its details at the level `debug`.
 fn failure(store: &Store<HostState>, error: &wasmtime::Error) -> DeriveError {
     let state = store.data();
-    let failure = DeriveError::from_call(error, state.memory.denied, state.last_error());
+    let failure =
+        DeriveError::from_call(error, &state.limits, state.memory.denied, state.last_error());
     // The full backtrace and wasmtime's message help only the plugin's author.
     tracing::debug!(
         plugin = &*state.environment.name,

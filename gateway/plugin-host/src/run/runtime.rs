@@ -97,7 +97,7 @@ impl Runtime {
         let _waiting = SlotWaiter::new(&environment.slot_waiters, &self.slot_waiters);
         match timeout(self.limits.wall_time, self.slots.clone().acquire_owned()).await {
             Ok(Ok(slot)) => Ok(slot),
-            Ok(Err(_)) | Err(_) => Err(DeriveError::Overloaded),
+            Ok(Err(_)) | Err(_) => Err(DeriveError::overloaded(&self.limits)),
         }
     }
 

@@ -61,7 +61,7 @@ async fn the_heap_counts_against_the_memory_limit() {
     assert_eq!(key(&*load(&host(), six_mib).await, "x-work").await.as_deref(), Ok("a"));
     let plugin = load(&with_8_mib(), six_mib).await;
     let error = key(&plugin, "x-work").await.expect_err("too much");
-    let text = plugin.failure_text(&error);
+    let text = error.to_string();
     assert!(text.contains("memory limit of 8 MiB (`plugin_limits.memory`)"), "{text}");
     assert_eq!(key(&plugin, "x-other").await.as_deref(), Ok("a"));
 }
@@ -75,7 +75,7 @@ async fn heap_and_linear_memory_share_one_limit() {
         assert_eq!(key(&*load(&host, work).await, "x-work").await.as_deref(), Ok("a"));
     }
     let both = load(&host, &format!("{linear} {heap}")).await;
-    assert_eq!(key(&both, "x-work").await, Err(DeriveError::MemoryLimit));
+    assert!(matches!(key(&both, "x-work").await, Err(DeriveError::MemoryLimit { .. })));
 }
 
 #[tokio::test]
@@ -98,7 +98,7 @@ async fn endless_allocating_and_throwing_end_at_the_time_limit() {
         let plugin = load(&host, work).await;
         let error = key(&plugin, "x-work").await.expect_err("no end");
         let expected = "the plugin exceeded its time limit of 500 ms (`plugin_limits.wall_time`)";
-        assert_eq!(plugin.failure_text(&error), expected);
+        assert_eq!(error.to_string(), expected);
         assert_eq!(key(&plugin, "x-other").await.as_deref(), Ok("a"));
     }
 }
@@ -158,7 +158,7 @@ async fn a_refusal_at_load_names_the_setting_or_the_flag() {
     let greedy = guest("", "(drop (call $list (i32.const 96)))", "");
     let error = host.load(greedy).await.expect_err("too much").to_string();
     assert!(
-        error.contains("a limit of 1 MiB") && error.contains("plugin_limits.memory"),
+        error.contains("memory limit of 1 MiB") && error.contains("plugin_limits.memory"),
         "{error}"
     );
 }

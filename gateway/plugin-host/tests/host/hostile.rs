@@ -96,7 +96,7 @@ async fn an_endless_loop_ends_at_its_deadline() {
     let (plugin, other) = (hostile(&short, "loop").await, hostile(&long, "loop").await);
     let started = Instant::now();
     tokio::select! {
-        result = provoke(&plugin) => assert_eq!(result, Err(DeriveError::TimedOut)),
+        result = provoke(&plugin) => assert!(matches!(result, Err(DeriveError::TimedOut { .. }))),
         result = provoke(&other) => panic!("its deadline is far away: {result:?}"),
     }
     assert!(started.elapsed() >= SHORT, "{:?}", started.elapsed());
@@ -110,7 +110,10 @@ async fn an_endless_loop_ends_with_winch_too() {
         (limits.hurries, limits.wall_time) = (true, Duration::from_millis(50));
     });
     let plugin = hostile(&winch, "loop").await;
-    assert_eq!(provoke(&plugin).await, Err(DeriveError::TimedOut));
+    assert_eq!(
+        provoke(&plugin).await,
+        Err(DeriveError::TimedOut { limit: Duration::from_millis(50) })
+    );
     assert_works(&plugin, "after a time-out").await;
 }
 
@@ -173,7 +176,7 @@ async fn time_in_which_a_call_does_not_run_counts_only_if_another_plugin_needs_i
     tokio::time::sleep(LIMIT).await;
     assert!(poll!(&mut call).is_pending());
     let (result, ()) = tokio::join!(call, assert_works(&other, "beside a loop"));
-    assert_eq!(result, Err(DeriveError::Overloaded));
+    assert_eq!(result, Err(DeriveError::Overloaded { instances: 1 }));
 }
 
 #[tokio::test]

@@ -141,7 +141,10 @@ async fn a_failed_call_can_be_tried_on_another_plugin() {
 async fn an_endless_export_times_out() {
     let host = host_with(|limits| limits.wall_time = Duration::from_millis(500));
     let plugin = keep_compiled(&host, GUEST, "{}").await;
-    assert_eq!(call(&plugin, "interpret", &hostile("loop")).await, Err(DeriveError::TimedOut));
+    assert_eq!(
+        call(&plugin, "interpret", &hostile("loop")).await,
+        Err(DeriveError::TimedOut { limit: Duration::from_millis(500) })
+    );
 }
 
 #[tokio::test]

@@ -310,7 +310,7 @@ impl From<Refusal> for Problem {
 /// An overload of the plugin host is not reported as a failure of the plugin.
 impl From<&DeriveError> for Problem {
     fn from(error: &DeriveError) -> Self {
-        match matches!(error, DeriveError::Overloaded) {
+        match matches!(error, DeriveError::Overloaded { .. }) {
             true => Self::Overloaded,
             false => Self::PluginFailed(error.code()),
         }

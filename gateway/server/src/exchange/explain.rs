@@ -148,9 +148,7 @@ pub async fn explain(
         explanation.plugins.push((plugin.clone(), output));
     }
     let observe = |PluginCall { plugin, view, result, .. }: PluginCall<'_>| {
-        explanation
-            .plugins
-            .push((plugin.to_owned(), describe_decision(generation, plugin, result, view)));
+        explanation.plugins.push((plugin.to_owned(), describe_decision(result, view)));
     };
     let rule = route.key_rule().expect("the route is guarded");
     let output =
@@ -191,8 +189,6 @@ fn untracked(why: &str) -> KeyResult {
 }
 
 fn describe_decision(
-    generation: &Generation,
-    plugin: &str,
     result: &Result<Decision, DeriveError>,
     view: &plugin_host::Request,
 ) -> String {
@@ -204,7 +200,7 @@ fn describe_decision(
             format!("reject: {} {} ({})", refusal.status, refusal.code, refusal.detail)
         }
         Err(error) => {
-            format!("failed: {} ({})", error.code(), generation.failure_text(plugin, error))
+            format!("failed: {} ({error})", error.code())
         }
     }
 }

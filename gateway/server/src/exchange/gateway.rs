@@ -254,7 +254,7 @@ impl Gateway {
             plugin = %name,
             %operation,
             reason = error.code(),
-            error = %self.generation.load().failure_text(name, error),
+            %error,
             "a plugin failed"
         );
     }

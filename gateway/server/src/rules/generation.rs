@@ -10,7 +10,7 @@ use bytes::Bytes;
 use oncegate_config::bounded::COMPONENT_BYTES_MAX;
 use oncegate_config::error::{Problem, Problems};
 use oncegate_http::upstream::check;
-use oncegate_plugin_host::{DeriveError, Host, LoadError, Plugin, PluginSource, Wasi};
+use oncegate_plugin_host::{Host, LoadError, Plugin, PluginSource, Wasi};
 use oncegate_policy::definitions::{Component, PluginSpec};
 use oncegate_policy::loading::LoadedConfig;
 use oncegate_policy::process::{FormerFingerprintSecret, Recording, Secrets};
@@ -250,11 +250,6 @@ impl Generation {
     /// Validation ensures that every plugin named by a route exists.
     pub(crate) fn plugin(&self, name: &str) -> Option<&Arc<Plugin>> {
         self.plugins.get(name)
-    }
-
-    /// The message for a failed call of a plugin, with the value of a limit that it exceeded.
-    pub(crate) fn failure_text(&self, name: &str, error: &DeriveError) -> String {
-        self.plugin(name).map_or_else(|| error.to_string(), |plugin| plugin.failure_text(error))
     }
 
     /// A built-in plugin as release 0.1 had it, if it has changed since. The next two are for 0.2 and 0.3.

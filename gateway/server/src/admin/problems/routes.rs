@@ -4,6 +4,7 @@
 use std::collections::HashSet;
 
 use oncegate_admin_api::{CurrentProblem, RouteWarning, Severity};
+use oncegate_plugin_host::Warning;
 
 use crate::admin::level::with_receipts;
 use crate::base::clock;
@@ -65,12 +66,13 @@ fn mistaken_requests(generation: &Generation) -> Vec<(&str, &'static str, &'stat
         for name in
             guard.plugins.iter().chain(&guard.settle.plugin).filter(|name| plugins.insert(*name))
         {
-            for rule in generation.plugin(name).into_iter().flat_map(|plugin| plugin.cut_reads()) {
+            let warnings = generation.plugin(name).into_iter().flat_map(|plugin| plugin.warnings());
+            for warning in warnings.filter(|warning| matches!(warning, Warning::CutRead(_))) {
                 found.push((
                     operation,
                     "body-cut",
                     "reference/plugins.md#reading-the-body",
-                    format!("The plugin `{name}` has a bug: {rule}."),
+                    format!("The plugin `{name}` has a bug: {warning}."),
                 ));
             }
         }

@@ -31,7 +31,7 @@ pub(crate) enum NoKey {
 
 /// Whether this failure of a plugin is temporary, so that a retry may succeed.
 pub(crate) fn is_transient(problem: &Problem) -> bool {
-    matches!(problem, Problem::Overloaded) || problem.reason() == DeriveError::TimedOut.code()
+    matches!(problem, Problem::Overloaded | Problem::PluginFailed("timed-out"))
 }
 
 /// Whether these plugins fail in this way for every attempt of a request, at every gateway. That is not so if they
@@ -123,7 +123,7 @@ pub(crate) async fn run_plugins(
             Err(error) => match guard.on_plugin_error {
                 // Do not try the next plugin after an overload. A retry may get this plugin's key,
                 // and the operation would have two keys.
-                OnPluginError::Next if !matches!(error, DeriveError::Overloaded) => {}
+                OnPluginError::Next if !matches!(error, DeriveError::Overloaded { .. }) => {}
                 OnPluginError::Next | OnPluginError::Reject => {
                     return Err(NoKey::Failed(Problem::from(&error)));
                 }
