@@ -252,6 +252,7 @@ impl LoadArgs {
             sha256: None,
             secrets: Arc::new(secrets),
             reuse: 1,
+            has_time_per_mib: false,
             wasi: if is_frozen { Wasi::Frozen } else { Wasi::None },
         };
         Ok(Loader { winch, host, source, policy, cache })

@@ -24,6 +24,7 @@ use sha2::{Digest, Sha256};
 use tokio::sync::SemaphorePermit;
 
 use crate::base::error::{DeriveError, LoadError};
+use crate::base::limits::Limits;
 use crate::base::manifest::Manifest;
 use crate::base::source::PluginSource;
 use crate::messages::warnings::Warning;
@@ -41,6 +42,8 @@ use crate::run::instance::Instance;
 use crate::run::reuse::{IdleInstance, PluginId};
 use crate::run::runtime::Runtime;
 use crate::run::time_slices::CallTimer;
+
+const MIB: usize = 1 << 20;
 
 /// The cost of one fresh instance.
 #[derive(Clone, Copy, Debug)]
@@ -68,6 +71,8 @@ pub struct Plugin {
     id: PluginId,
     /// How many calls one instance may serve. With 0 or 1, each call gets a fresh instance.
     reuse: u32,
+    /// See [`PluginSource::has_time_per_mib`].
+    has_time_per_mib: bool,
     /// Decisions so far, for the recheck.
     decisions: AtomicU64,
     tracker: HealthTracker,
@@ -137,7 +142,7 @@ impl Plugin {
     }
 
     /// Decides about a request, in a fresh instance or, with `reuse`, in an idle one. One in
-    /// [`Limits::recheck_one_in`](crate::Limits::recheck_one_in) decisions is compared with that of a fresh
+    /// [`Limits::recheck_one_in`] decisions is compared with that of a fresh
     /// instance. An invalid key from the client gives a refusal.
     ///
     /// # Errors
@@ -197,7 +202,7 @@ impl Plugin {
     ) -> Result<Option<Settlement>, DeriveError> {
         let principal = &request.principal;
         let _turn = self.turn(request, Some(answer)).await;
-        let (mut instance, calls_left) = self.instance(principal.as_deref()).await?;
+        let (mut instance, calls_left) = self.instance(request, Some(answer)).await?;
         let limits = &self.runtime.limits;
         let needs = self.manifest.needs;
         let result = instance.settle(limits, request.clone(), needs, answer.clone()).await?;
@@ -251,7 +256,7 @@ impl Plugin {
     pub async fn decide_in_guest(&self, request: &Arc<Request>) -> Result<Decision, DeriveError> {
         let principal = &request.principal;
         let _turn = self.turn(request, None).await;
-        let (mut instance, calls_left) = self.instance(principal.as_deref()).await?;
+        let (mut instance, calls_left) = self.instance(request, None).await?;
         let limits = &self.runtime.limits;
         let needs = self.manifest.needs;
         // An error or a cancellation drops the instance here.
@@ -277,20 +282,32 @@ impl Plugin {
         of_answer + if self.manifest.needs.body { request.body.len() } else { 0 }
     }
 
-    /// An instance for one call, and how many more it may serve after that.
-    async fn instance(&self, principal: Option<&str>) -> Result<(Instance, u32), DeriveError> {
+    /// An instance for one call that can read these bodies, and how many more calls it may serve after that.
+    async fn instance(
+        &self,
+        request: &Request,
+        answer: Option<&Arc<Answer>>,
+    ) -> Result<(Instance, u32), DeriveError> {
+        let limits = &self.runtime.limits;
         let reusable = match self.reuse {
             0 | 1 => None,
-            _ => self.runtime.idle.take(self.id, principal),
+            _ => self.runtime.idle.take(self.id, request.principal.as_deref()),
         };
-        match reusable {
+        let (mut instance, calls_left) = match reusable {
             Some(IdleInstance { mut instance, calls_left, .. }) => {
-                instance.renew(&self.runtime.limits);
+                instance.renew(limits);
                 self.runtime.ticker.note_call();
-                Ok((instance, calls_left - 1))
+                (instance, calls_left - 1)
             }
-            None => Ok((Box::pin(self.configured_instance()).await?, self.reuse.saturating_sub(1))),
+            None => (Box::pin(self.configured_instance()).await?, self.reuse.saturating_sub(1)),
+        };
+
+        let mib = self.readable_bytes(request, answer).div_ceil(MIB);
+        if self.has_time_per_mib && mib > 1 {
+            let wall_time = limits.wall_time.saturating_mul(mib.try_into().unwrap_or(u32::MAX));
+            instance.renew(&Limits { wall_time, ..limits.clone() });
         }
+        Ok((instance, calls_left))
     }
 
     /// Puts an instance into the idle pool, unless it has used up its calls or its memory has grown too much.
@@ -321,6 +338,7 @@ impl Plugin {
             plain_key: None,
             digest_hex: self.digest_hex.clone(),
             reuse: 1,
+            has_time_per_mib: self.has_time_per_mib,
             decisions: AtomicU64::new(0),
             tracker: HealthTracker::default(),
         }
@@ -382,6 +400,7 @@ impl Plugin {
             plain_key,
             digest_hex,
             reuse: source.reuse,
+            has_time_per_mib: source.has_time_per_mib,
             decisions: AtomicU64::new(0),
             tracker: HealthTracker::default(),
         };

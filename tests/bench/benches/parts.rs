@@ -167,6 +167,7 @@ fn ask(
         sha256: None,
         secrets: Arc::default(),
         reuse,
+        has_time_per_mib: true,
         wasi: Wasi::None,
     };
     let host = Host::new(limits).expect("an engine");

@@ -33,6 +33,9 @@ pub struct PluginSource {
     /// How many calls one instance may serve. One, or zero, is a fresh instance per call, and
     /// the only value under which a plugin cannot carry anything from one request to the next.
     pub reuse: u32,
+    /// Whether it gets its time limit once for each MiB that it can read, so that no body is too large for it. Set
+    /// this only for code whose time is known to be proportional to its input.
+    pub has_time_per_mib: bool,
     /// What it may import besides this interface.
     pub wasi: Wasi,
 }

@@ -132,7 +132,7 @@ impl Plugin {
     {
         let call = async {
             let _turn = self.turn(request, answer).await;
-            let (mut instance, calls_left) = self.instance(request.principal.as_deref()).await?;
+            let (mut instance, calls_left) = self.instance(request, answer).await?;
             instance.bind_protocol(request.clone(), self.manifest.needs, answer.cloned());
             // An error or a cancellation drops the instance here.
             let output = accept(instance.call(export, params).await?)?;

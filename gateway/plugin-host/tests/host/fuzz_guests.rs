@@ -169,6 +169,7 @@ async fn try_one(host: &Host, bytes: Vec<u8>) -> Outcome {
         sha256: None,
         secrets: Arc::new(BTreeMap::new()),
         reuse: 1,
+        has_time_per_mib: false,
         wasi: Wasi::None,
     };
     match host.load(source).await {

@@ -41,6 +41,7 @@ pub(crate) fn source(package: &'static str, config: &str) -> PluginSource {
         sha256: None,
         secrets: Arc::new(BTreeMap::new()),
         reuse: 1,
+        has_time_per_mib: false,
         wasi: Wasi::None,
     }
 }

@@ -56,6 +56,7 @@ async fn load_one(
         sha256: None,
         secrets: Arc::default(),
         reuse: spec.reuse,
+        has_time_per_mib: true,
         wasi: Wasi::None,
     };
     match host.load(source).await {

@@ -365,6 +365,7 @@ async fn load_plugin(
         sha256: spec.sha256,
         secrets: Arc::clone(secrets),
         reuse: spec.reuse,
+        has_time_per_mib: matches!(spec.component, Component::Builtin(_)),
         wasi: if spec.frozen_wasi { Wasi::Frozen } else { Wasi::None },
     };
     let loading = async { Ok((host.load(source).await?, frozen::load(host, spec).await?, bytes)) };
