@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use http::HeaderName;
 use oncegate_core::hex;
 use sha2::{Digest, Sha256};
 use tokio::sync::SemaphorePermit;
@@ -67,6 +68,8 @@ pub struct Plugin {
     manifest: Manifest,
     /// Reads simple keys from a header without calling the guest, if the manifest allows that.
     plain_key: Option<PlainKey>,
+    /// A request without this header has no key, and the guest is not called for it.
+    needed_header: Option<HeaderName>,
     digest_hex: String,
     id: PluginId,
     /// How many calls one instance may serve. With 0 or 1, each call gets a fresh instance.
@@ -248,10 +251,13 @@ impl Plugin {
         if let Some(decision) = plain_key.and_then(|header| header.decide(&request.headers)) {
             return Ok(decision);
         }
+        if self.needed_header.as_ref().is_some_and(|name| !request.headers.contains_key(name)) {
+            return Ok(Decision::Pass);
+        }
         self.decide_in_guest(request).await
     }
 
-    /// Like [`Plugin::decide`], but also calls the guest for a key that the host could read itself (see
+    /// Like [`Plugin::decide`], but also calls the guest where the host could decide by a header (see
     /// `plain_key`). The tools for plugin authors use this.
     pub async fn decide_in_guest(&self, request: &Arc<Request>) -> Result<Decision, DeriveError> {
         let principal = &request.principal;
@@ -336,6 +342,7 @@ impl Plugin {
             check_environment: self.environment.clone(),
             manifest: self.manifest.clone(),
             plain_key: None,
+            needed_header: None,
             digest_hex: self.digest_hex.clone(),
             reuse: 1,
             has_time_per_mib: self.has_time_per_mib,
@@ -387,6 +394,7 @@ impl Plugin {
         };
         let LoadedComponent { compiled, snapshot, manifest } = loader.run().await?;
         let plain_key = PlainKey::declared(&manifest)?;
+        let needed_header = plain_key::needed_header(&manifest)?;
         let digest_hex = hex(&compiled.digest);
         let runtime = runtime.clone();
         let mut plugin = Self {
@@ -398,6 +406,7 @@ impl Plugin {
             check_environment,
             manifest,
             plain_key,
+            needed_header,
             digest_hex,
             reuse: source.reuse,
             has_time_per_mib: source.has_time_per_mib,

@@ -1,9 +1,12 @@
-//! A fast path that reads simple keys from a header, without running the plugin.
+//! Two fast paths that decide by one header, without running the plugin.
 //!
 //! With the manifest attribute `key-header`, a plugin declares that a *plain* value of that header is the key. A
 //! plain value is one header line of visible ASCII, bare or in quotes, without escapes or separators. The host
-//! reads such values itself, and calls the plugin for all others. That host and plugin agree is checked at load,
-//! and later for a small share of requests (`Limits::recheck_one_in`).
+//! reads such values itself, and calls the plugin for all others. With `passes-without-header`, a plugin declares
+//! that it finds no key in a request that lacks that header.
+//!
+//! That host and plugin agree is checked at load, and later for a small share of requests
+//! (`Limits::recheck_one_in`).
 
 use std::sync::Arc;
 
@@ -18,23 +21,16 @@ use crate::request::Request;
 /// The attribute of a manifest that names the header.
 const KEY_HEADER: &str = "key-header";
 
+/// The attribute that names a header without which the plugin returns `pass`.
+const PASSES_WITHOUT_HEADER: &str = "passes-without-header";
+
 /// The header that holds the key.
 pub(crate) struct PlainKey(HeaderName);
 
 impl PlainKey {
     /// `None` if the manifest names no header.
     pub(crate) fn declared(manifest: &Manifest) -> Result<Option<Self>, LoadError> {
-        let mut declared = manifest.attributes.iter().filter(|(name, _)| name == KEY_HEADER);
-        let Some((_, header)) = declared.next() else { return Ok(None) };
-        match header.parse() {
-            Ok(header) if declared.next().is_none() => Ok(Some(Self(header))),
-            Ok(_) | Err(_) => {
-                let rule = format!(
-                    "the manifest's attribute `{KEY_HEADER}` must be exactly one header name"
-                );
-                Err(LoadError::failed("in `configure`", crate::DeriveError::InvalidOutput(rule)))
-            }
-        }
+        Ok(header_in(manifest, KEY_HEADER)?.map(Self))
     }
 
     /// The decision for a request with a plain key. `None` if the plugin must be called.
@@ -65,6 +61,25 @@ impl PlainKey {
                 with("\"8e03978e-40d5-43dd-bc93-6894a57f9324\""),
             ),
         ]
+    }
+}
+
+/// The header without which the plugin returns `pass`, if the manifest names one.
+pub(crate) fn needed_header(manifest: &Manifest) -> Result<Option<HeaderName>, LoadError> {
+    header_in(manifest, PASSES_WITHOUT_HEADER)
+}
+
+/// The header that this attribute of the manifest names.
+fn header_in(manifest: &Manifest, attribute: &str) -> Result<Option<HeaderName>, LoadError> {
+    let mut declared = manifest.attributes.iter().filter(|(name, _)| name == attribute);
+    let Some((_, header)) = declared.next() else { return Ok(None) };
+    match header.parse() {
+        Ok(header) if declared.next().is_none() => Ok(Some(header)),
+        Ok(_) | Err(_) => {
+            let rule =
+                format!("the manifest's attribute `{attribute}` must be exactly one header name");
+            Err(LoadError::failed("in `configure`", crate::DeriveError::InvalidOutput(rule)))
+        }
     }
 }
 

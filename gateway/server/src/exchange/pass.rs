@@ -7,6 +7,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use axum::body::Body;
+use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderValue, Method, Response, header};
 use hyper::body::Body as _;
@@ -127,7 +128,8 @@ pub(crate) async fn unprotected(mut buffered: Buffered, why: PassReason) -> Repl
         let body = Body::from(buffered.body().clone());
         return through(Unguarded { context, parts: buffered.parts, body }).await;
     }
-    send_unprotected(&buffered, why, Ok).await
+    let Buffered { parts, view, capture: _capture, .. } = buffered;
+    send_unprotected(&context, parts, &view.body, why, Ok).await
 }
 
 /// As [`unprotected`], while the store is unavailable. The request still carries its receipts, by which the
@@ -140,7 +142,8 @@ pub(crate) async fn without_store(mut keyed: Box<Keyed>) -> Reply {
         receipts.list.is_empty()
     });
     receipts::attach(&mut keyed, &[]);
-    send_unprotected(&keyed.buffered, PassReason::StoreError, |reply| {
+    let Buffered { context, parts, view, .. } = &keyed.buffered;
+    send_unprotected(context, parts.clone(), &view.body, PassReason::StoreError, |reply| {
         receipts::without_store(&keyed, reply)
     })
     .await
@@ -149,30 +152,33 @@ pub(crate) async fn without_store(mut keyed: Box<Keyed>) -> Reply {
 /// Sends a buffered request, and streams the response. `check` sees the response before the gateway's own headers
 /// are removed, and can replace it with a problem.
 async fn send_unprotected(
-    buffered: &Buffered,
+    context: &Context,
+    mut parts: Box<Parts>,
+    body: &Bytes,
     why: PassReason,
     check: impl FnOnce(Reply) -> Result<Reply, Problem>,
 ) -> Reply {
-    let context = buffered.context.clone();
-    report_unprotected(&context, why);
-    let watched = UnprotectedWrite::of(&context, &buffered.parts, Some(why));
-    let watched = watched.inspect(|write| write.set_body(buffered.body()));
-    let mut parts = buffered.parts.clone();
+    report_unprotected(context, why);
+    let watched = UnprotectedWrite::of(context, &parts, Some(why));
+    let watched = watched.inspect(|write| write.set_body(body));
+
     strip_hop_headers(&mut parts, context.key_header());
     if context.key_header().is_none() {
         headers::strip_keys(&mut parts.headers);
     }
-    parts.headers.insert(header::CONTENT_LENGTH, HeaderValue::from(buffered.body().len()));
+    parts.headers.insert(header::CONTENT_LENGTH, HeaderValue::from(body.len()));
+
     let upstream = &context.route.upstream;
     let timeout = pin!(sleep(context.route.upstream_timeout));
-    let sent = send(&context, &mut parts, buffered.body(), timeout, None).await;
+    let sent = send(context, &mut parts, body, timeout, None).await;
+
     let watched = watched.and_then(|write| write.ended(&sent));
     let reply = match sent {
         Ok(response) => {
             let response = streamed_response(response, upstream);
             Reply::plain(Outcome::Unprotected, UnprotectedWrite::follow_response(watched, response))
         }
-        Err(error) => return unprotected_error(&context, error),
+        Err(error) => return unprotected_error(context, error),
     };
     match check(reply) {
         Ok(mut reply) => {

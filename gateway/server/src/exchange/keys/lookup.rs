@@ -141,6 +141,7 @@ async fn list(input: Input<'_>) -> Result<Identities, NoKey> {
         Ok(output) if has_one_secret && outputs::is_only_output(input, &output) => {
             candidates::of_one(context, output)
         }
+        Err(no_key) if outputs::has_no_output(input) => Err(no_key),
         output => {
             let outputs = Box::pin(outputs::all(input, output, Purpose::Identities)).await?;
             Ok(candidates::of_all(context, outputs))

@@ -61,15 +61,15 @@ pub(super) async fn add_outputs<'a>(
     Ok(outputs)
 }
 
-/// Whether [`add_outputs`] may add anything to this one output. It runs no plugin.
+/// Whether [`add_outputs`] may add anything to this one output, or to none. It runs no plugin.
 pub(super) fn may_differ(
     context: &Context,
     called: &[String],
     view: &Arc<plugin_host::Request>,
-    output: &PluginOutput,
+    output: Option<&PluginOutput>,
 ) -> bool {
     let is_misread = |release| {
-        misfiled::view_if_different(release, context, called, view, [output].into_iter()).is_some()
+        misfiled::view_if_different(release, context, called, view, output.into_iter()).is_some()
     };
     differs_in_0_1(context, called, view) || Compat::SUPERSEDED.into_iter().any(is_misread)
 }

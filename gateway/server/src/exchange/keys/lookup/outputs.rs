@@ -84,7 +84,15 @@ pub(super) fn is_only_output(input: Input<'_>, output: &PluginOutput) -> bool {
         && !optional_scope::is_set(context, called, output)
         && running_overlaps(context, view).is_empty()
         && !old_rules::exist(context)
-        && !earlier_releases::may_differ(context, called, view, output)
+        && !earlier_releases::may_differ(context, called, view, Some(output))
+}
+
+/// Whether [`all`] would list nothing, given that the current plugins find no key by the route's own rule.
+pub(super) fn has_no_output(input: Input<'_>) -> bool {
+    let Input { context, view, caller } = input;
+    caller.refusal_without_record.is_none()
+        && running_overlaps(context, view).is_empty()
+        && !earlier_releases::may_differ(context, context.rule().plugins, view, None)
 }
 
 /// Lists all outputs. `output` is that of the current plugins under the route's own rule. If a plugin fails where
