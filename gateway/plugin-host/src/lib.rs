@@ -47,6 +47,7 @@ pub use base::error::{DeriveError, LoadError, Problem};
 pub use base::limits::Limits;
 pub use base::manifest::{Manifest, Needs};
 pub use base::source::{PluginSource, Wasi};
+pub use body::form::FORM_FIELDS_MAX;
 pub use body::yielding::yielding;
 pub use compile::compile_cache::{CacheCounts, CompileCache};
 pub use compile::static_link::link_libraries;

@@ -19,7 +19,7 @@ use oncegate_core::hex;
 use sha2::{Digest, Sha256};
 
 use crate::body::canonical::{Flaw, Json, JsonError, Pointer};
-use crate::body::form::Form;
+use crate::body::form::{self, Form};
 use crate::body::json_field::{self, FieldFinder, Lookup};
 use crate::body::multipart::{self, Parts};
 use crate::body::outline::Outline;
@@ -75,16 +75,16 @@ pub struct Answer {
     pub cache: BodyCache,
 }
 
-/// Expensive results for one body, computed once for all plugins and parts.
+/// Expensive results for one body, computed once for all plugins and parts. It also notes how the body has been read.
 #[derive(Default)]
 pub struct BodyCache {
-    sha256: OnceLock<[u8; 32]>,
+    /// Allocated on first use.
+    shared: OnceLock<Arc<SharedResults>>,
+    /// Set once the body has been read as JSON through this cache.
     json: OnceLock<Result<Arc<Json>, JsonError>>,
     /// The strict parser's error for this body, if a copy of the request has already found one. The body is then
     /// not parsed again.
     pub(crate) known_error: Option<JsonError>,
-    /// Finds single fields of a large JSON body, without making the canonical text of all of it.
-    fields: FieldFinder,
     /// Whether the body has been used as JSON although only the lenient parser accepts it.
     has_lenient_json: AtomicBool,
     /// The flaw because of which a plugin first did not get a value of such a body.
@@ -101,6 +101,21 @@ pub struct BodyCache {
     /// See [`Request::body_was_read`].
     pub(crate) was_read: AtomicBool,
     pub(crate) parsers: Parsers,
+}
+
+/// The results that depend only on the body and its headers, so that copies of a request can share them. See
+/// [`Request::sharing_body`].
+#[derive(Default)]
+struct SharedResults {
+    sha256: OnceLock<[u8; 32]>,
+    json: OnceLock<Result<Arc<Json>, JsonError>>,
+    /// Finds single fields of a large JSON body, without making the canonical text of all of it.
+    fields: FieldFinder,
+    /// Set before the body is parsed as a form.
+    has_too_many_fields: OnceLock<bool>,
+    form: OnceLock<Option<Arc<Form>>>,
+    /// The decompressed body, and the results for it.
+    content: OnceLock<Option<(Bytes, Arc<SharedResults>)>>,
 }
 
 /// The release whose parsers read the body. A body that they refuse is hashed raw, so the keys and fingerprints of
@@ -128,7 +143,19 @@ pub(crate) enum Content {
     NoMessage,
 }
 
+impl SharedResults {
+    fn has_too_many_fields(&self) -> bool {
+        let content = self.content.get().and_then(Option::as_ref);
+        self.has_too_many_fields.get() == Some(&true)
+            || content.is_some_and(|(_, results)| results.has_too_many_fields())
+    }
+}
+
 impl BodyCache {
+    fn shared(&self) -> &Arc<SharedResults> {
+        self.shared.get_or_init(Arc::default)
+    }
+
     /// The position of the JSON value at `pointer`.
     pub(crate) fn span(&self, body: &[u8], pointer: &Pointer) -> Result<Option<Span>, JsonError> {
         let outline = self.outline.get_or_init(|| Outline::of(body).map(Box::new));
@@ -143,7 +170,7 @@ impl BodyCache {
     }
 
     pub(crate) fn sha256(&self, body: &[u8]) -> &[u8; 32] {
-        self.sha256.get_or_init(|| Sha256::digest(body).into())
+        self.shared().sha256.get_or_init(|| Sha256::digest(body).into())
     }
 
     /// Frees the index of JSON positions if it is large, because a request with a protocol plugin stays in memory
@@ -177,8 +204,9 @@ impl BodyCache {
         body: &[u8],
         pointer: Pointer,
     ) -> Result<Option<(Arc<Json>, Pointer)>, JsonError> {
-        if body.len() >= json_field::BODY_BYTES_MIN && self.json.get().is_none() {
-            match self.fields.find(body, &pointer) {
+        let shared = self.shared();
+        if body.len() >= json_field::BODY_BYTES_MIN && shared.json.get().is_none() {
+            match shared.fields.find(body, &pointer) {
                 Lookup::Found(value) => return Ok(Some((Arc::new(value), Pointer::default()))),
                 Lookup::Absent => return Ok(None),
                 Lookup::NeedsWhole => {}
@@ -189,12 +217,15 @@ impl BodyCache {
 
     /// Whether the body is JSON that only the lenient parser reads.
     pub(crate) fn is_flawed_json(&self, body: &[u8]) -> bool {
-        self.fields.outline().is_none() && self.json(body).is_ok() && self.has_lenient_json()
+        self.shared().fields.outline().is_none()
+            && self.json(body).is_ok()
+            && self.has_lenient_json()
     }
 
     fn parsed_json(&self, body: &[u8]) -> Result<&Arc<Json>, JsonError> {
+        let shared = self.shared();
         // From here on, fields are found in the canonical text, so a large index of the raw body can be freed.
-        if let (None, Some(outline)) = (self.json.get(), self.fields.outline()) {
+        if let (None, Some(outline)) = (shared.json.get(), shared.fields.outline()) {
             outline.trim();
         }
         let parse = || match self.parsers {
@@ -203,7 +234,8 @@ impl BodyCache {
                 self.known_error.map_or_else(|| Json::parse(body).map(Arc::new), Err)
             }
         };
-        self.json.get_or_init(parse).as_ref().map_err(|error| *error)
+        let json = self.json.get_or_init(|| shared.json.get_or_init(parse).clone());
+        json.as_ref().map_err(|error| *error)
     }
 
     /// Why the strict parser refuses the body. `None` if it accepts the body, or if the body has not been parsed.
@@ -225,17 +257,10 @@ impl BodyCache {
     pub(crate) fn has_lenient_form(&self) -> bool {
         matches!(self.form.get(), Some(Some(form)) if form.is_lenient)
     }
-
-    pub(crate) fn decompressed(
-        &self,
-        decompress: impl FnOnce() -> Option<Arc<Request>>,
-    ) -> Option<&Arc<Request>> {
-        self.decompressed.get_or_init(decompress).as_ref()
-    }
 }
 
 impl Request {
-    /// The same request on another route.
+    /// The same request on another route. It parses the body anew, and what it has parsed is freed with it.
     pub fn with_route(&self, route: &str) -> Self {
         Self {
             method: self.method.clone(),
@@ -256,6 +281,14 @@ impl Request {
                 ..BodyCache::default()
             },
         }
+    }
+
+    /// As [`Self::with_route`], but the body is parsed only once for both requests. So do not change the copy's
+    /// body, `Content-Type` or `Content-Encoding`.
+    pub fn sharing_body(&self, route: &str) -> Self {
+        let mut request = self.with_route(route);
+        request.cache.shared = Arc::clone(self.cache.shared()).into();
+        request
     }
 
     /// The same request as 0.2.0 and earlier parse it, to find their records.
@@ -294,6 +327,14 @@ impl Request {
             Some(JsonError::TooDeep) => Some("The JSON body is nested too deeply."),
             None => is_no_form.then_some("The body cannot be read as a form."),
         }
+    }
+
+    /// Whether the body was to be read as a form, and has more than [`FORM_FIELDS_MAX`](crate::FORM_FIELDS_MAX)
+    /// fields. Such a form is not parsed, so its key and fingerprint are not valid, and the request must be refused.
+    pub fn has_too_many_fields(&self) -> bool {
+        let message = self.cache.message.get().and_then(Option::as_ref);
+        self.cache.shared.get().is_some_and(|shared| shared.has_too_many_fields())
+            || message.is_some_and(|message| message.has_too_many_fields())
     }
 
     /// Whether a plugin has asked for something that depends on the body. If none has, their decisions
@@ -356,13 +397,20 @@ impl Request {
             Parsers::Current => true,
         };
         let parse =
-            || Form::parse(self.content_type()?, &self.body).filter(is_accepted).map(Arc::new);
-        self.cache.form.get_or_init(parse).as_ref()
+            || Form::parse(self.type_of_form()?, &self.body).filter(is_accepted).map(Arc::new);
+        self.cache.form.get_or_init(|| self.cache.shared().form.get_or_init(parse).clone()).as_ref()
+    }
+
+    /// The `Content-Type` by which the body is parsed as a form. `None` if it has too many fields for that.
+    fn type_of_form(&self) -> Option<&str> {
+        let content_type = self.content_type()?;
+        let count = || form::has_too_many_fields(content_type, &self.body);
+        (!self.cache.shared().has_too_many_fields.get_or_init(count)).then_some(content_type)
     }
 
     /// The parts of a multipart body, and whether they needed the lenient parser.
     pub(crate) fn multipart(&self) -> Option<(Parts, bool)> {
-        let kind = self.content_type()?;
+        let kind = self.type_of_form()?;
         match multipart::parts(kind, &self.body) {
             Some(parts) => Some((parts, false)),
             None => {
@@ -418,5 +466,17 @@ mod tests {
         assert_eq!(field("/other"), None);
         assert!(!cache.is_flawed_json(body.as_bytes()) && cache.json.get().is_none());
         assert_eq!(field("/rest").map(|text| text.len()), Some((1 << 20) + 2));
+    }
+
+    #[test]
+    fn copies_that_share_a_body_parse_it_once_and_report_only_their_own_reading() {
+        let request = Request { body: r#"{"a":NaN}"#.into(), ..Request::default() };
+        let copy = request.sharing_body("earlier");
+        let of_copy = copy.json().expect("JSON");
+        assert!(copy.cache.has_lenient_json());
+        assert!(!request.cache.has_lenient_json() && request.cache.strict_error().is_none());
+
+        assert!(Arc::ptr_eq(of_copy, request.json().expect("JSON")));
+        assert!(!Arc::ptr_eq(of_copy, request.with_route("other").json().expect("JSON")));
     }
 }

@@ -15,6 +15,8 @@ use crate::body::multipart::{self, Parts};
 use crate::body::urlencoded::{decode, decode_in, split};
 use crate::body::{disposition, yielding};
 
+/// The most fields of a form, or parts of a multipart body. Web frameworks accept 1,000 to 10,000 by default.
+pub const FORM_FIELDS_MAX: usize = 100_000;
 /// Header lines that one part of a multipart form may have.
 const PART_HEADERS_MAX: usize = 16;
 /// From this size on, the position of a URL-encoded field is remembered, so that later lookups need not scan it.
@@ -41,6 +43,29 @@ enum Encoding {
     Multipart(Parts, Vec<(Box<[u8]>, usize)>),
 }
 
+/// By which of two readings a `Content-Type` names a given media type. Neither implies the other.
+#[derive(Clone, Copy)]
+struct TypeMatch {
+    /// The whole header is well formed, and has this type and subtype. It may have a suffix, such as `+xml`.
+    when_parsed: bool,
+    /// The text before the first `;` is the media type, whatever follows.
+    by_its_start: bool,
+}
+
+impl TypeMatch {
+    fn of(content_type: &str, wanted: &Mime) -> Self {
+        let when_parsed = content_type.parse::<Mime>().is_ok_and(|media| {
+            media.type_() == wanted.type_() && media.subtype() == wanted.subtype()
+        });
+        let start = content_type.split(';').next().unwrap_or_default();
+        Self { when_parsed, by_its_start: start.trim().eq_ignore_ascii_case(wanted.as_ref()) }
+    }
+
+    fn is_any(self) -> bool {
+        self.when_parsed || self.by_its_start
+    }
+}
+
 #[derive(Clone, Copy)]
 pub(crate) enum Field<'a> {
     /// `name=value`, as it was sent.
@@ -61,28 +86,24 @@ impl Form {
         if content_type == mime::APPLICATION_WWW_FORM_URLENCODED.as_ref() {
             return Some(Self::of_pairs(body, false));
         }
-        let media = content_type.parse::<Mime>().ok();
-        let essence = content_type.split(';').next()?.trim();
-        let is_strictly = |kind: Mime| {
-            media.as_ref().is_some_and(|media| {
-                media.type_() == kind.type_() && media.subtype() == kind.subtype()
-            })
-        };
-        let is_leniently = |kind: Mime| essence.eq_ignore_ascii_case(kind.as_ref());
-        let strictly = is_strictly(mime::APPLICATION_WWW_FORM_URLENCODED);
-        let leniently = is_leniently(mime::APPLICATION_WWW_FORM_URLENCODED);
-        if strictly || leniently {
-            return Some(Self::of_pairs(body, !strictly))
-                .filter(|form| leniently || !form.is_lenient);
+
+        let url_encoded = TypeMatch::of(content_type, &mime::APPLICATION_WWW_FORM_URLENCODED);
+        if url_encoded.is_any() {
+            let form = Self::of_pairs(body, !url_encoded.when_parsed);
+            return (url_encoded.by_its_start || !form.is_lenient).then_some(form);
         }
-        let strict = || {
-            is_strictly(mime::MULTIPART_FORM_DATA).then_some(())?;
-            Self::of_parts(multipart::parts(content_type, body)?, false)
-        };
-        strict().or_else(|| {
-            is_leniently(mime::MULTIPART_FORM_DATA).then_some(())?;
-            Self::of_parts(multipart::lenient_parts(content_type, body)?, true)
-        })
+
+        let form_data = TypeMatch::of(content_type, &mime::MULTIPART_FORM_DATA);
+        if form_data.when_parsed
+            && let Some(parts) = multipart::parts(content_type, body)
+            && let Some(form) = Self::of_parts(parts, false)
+        {
+            return Some(form);
+        }
+        if !form_data.by_its_start {
+            return None;
+        }
+        Self::of_parts(multipart::lenient_parts(content_type, body)?, true)
     }
 
     fn of_pairs(body: &Bytes, mut is_lenient: bool) -> Self {
@@ -189,6 +210,19 @@ impl<'a> Field<'a> {
     }
 }
 
+/// Whether the body is a form or a multipart body with more than [`FORM_FIELDS_MAX`] fields, empty ones included.
+/// It only counts separators, which is far faster than parsing.
+pub(crate) fn has_too_many_fields(content_type: &str, body: &[u8]) -> bool {
+    if body.len() < FORM_FIELDS_MAX {
+        return false;
+    }
+    if TypeMatch::of(content_type, &mime::APPLICATION_WWW_FORM_URLENCODED).is_any() {
+        return memchr::memchr_iter(b'&', body).count() >= FORM_FIELDS_MAX;
+    }
+    let Some(delimiter) = multipart::delimiter(content_type) else { return false };
+    memchr::memmem::find_iter(body, &delimiter).nth(FORM_FIELDS_MAX).is_some()
+}
+
 /// The positions of the pairs that have a name or a value. Those in `known` are not searched again.
 fn pairs(body: &[u8], mut known: &[Range<usize>]) -> impl Iterator<Item = Range<usize>> {
     let mut start = 0;
@@ -291,5 +325,19 @@ mod tests {
         }
         assert_eq!(read(kind, "--b\r\nno headers\r\n--b--"), None);
         assert_eq!(read("multipart/mixed; boundary=b", "--b--"), None);
+    }
+
+    #[test]
+    fn the_limit_of_fields_holds_for_both_encodings_and_for_no_other_body() {
+        for (count, expected) in [(FORM_FIELDS_MAX, false), (FORM_FIELDS_MAX + 1, true)] {
+            let pairs = vec!["a=1"; count].join("&");
+            let kind = "application/x-www-form-urlencoded; charset=utf-8";
+            assert_eq!(has_too_many_fields(kind, pairs.as_bytes()), expected);
+            assert!(!has_too_many_fields("text/plain", pairs.as_bytes()));
+
+            let parts = part("form-data; name=a", "&&").repeat(count) + "--b--";
+            let kind = "multipart/form-data; boundary=b";
+            assert_eq!(has_too_many_fields(kind, parts.as_bytes()), expected);
+        }
     }
 }

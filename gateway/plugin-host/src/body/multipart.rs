@@ -64,7 +64,7 @@ pub(crate) fn lenient_parts(content_type: &str, body: &Bytes) -> Option<Parts> {
 }
 
 /// What ends a part: a line break, two hyphens and the boundary.
-fn delimiter(content_type: &str) -> Option<Vec<u8>> {
+pub(super) fn delimiter(content_type: &str) -> Option<Vec<u8>> {
     let media: Mime = content_type.parse().ok()?;
     if media.type_() != mime::MULTIPART {
         return None;

@@ -48,15 +48,19 @@ impl Request {
     /// The same request with its body decompressed to at most `limit` bytes; `None` if the body is to be used as it
     /// was sent. The first call's result is cached, whatever the `limit` of later calls.
     pub fn decompressed(&self, limit: usize) -> Option<&Arc<Self>> {
-        let decode = || {
-            let body = decompress(&self.headers, &self.body, limit)?;
-            let mut headers = self.headers.clone();
-            headers.remove(CONTENT_ENCODING);
-            let packed = Some(self.body.clone());
-            let same = self.with_route(&self.route);
-            Some(Arc::new(Self { headers, body: body.into(), packed, ..same }))
-        };
-        self.cache.decompressed(decode)
+        self.cache.decompressed.get_or_init(|| self.with_content(limit).map(Arc::new)).as_ref()
+    }
+
+    fn with_content(&self, limit: usize) -> Option<Self> {
+        let content = self.cache.shared().content.get_or_init(|| {
+            Some((decompress(&self.headers, &self.body, limit)?.into(), Arc::default()))
+        });
+        let (body, results) = content.clone()?;
+
+        let mut request = self.with_route(&self.route);
+        request.headers.remove(CONTENT_ENCODING);
+        request.cache.shared = results.into();
+        Some(Self { body, packed: Some(self.body.clone()), ..request })
     }
 
     /// The same request with its compressed body; `None` unless this one was decompressed.

@@ -36,9 +36,6 @@ use crate::run::time_limit::{TimeLimit, thread_cpu_time};
 
 /// Bytes that a guest gets from one `read` or one JSON value.
 const READ_BYTES_MAX: usize = 64 * 1024;
-/// The most values of one form field that a guest gets. The limit in bytes is not enough, because empty values have
-/// no bytes and still take memory.
-const FIELD_VALUES_MAX: usize = 1 << 20;
 /// The time for a JSON lookup in a large body is *excused*, which means that it does not count against the guest's
 /// time limit. That holds only for pointers up to this length, because a guest could otherwise run for long.
 const EXCUSED_POINTER_BYTES_MAX: usize = 256;
@@ -432,7 +429,7 @@ impl body::Host for HostState {
             let fields = request.form().ok_or(BodyError::NotForm)?.fields();
             for field in fields.filter(|field| field.is_named(&name)) {
                 let value = field.value();
-                if value.len() > bytes_left || values.len() == FIELD_VALUES_MAX {
+                if value.len() > bytes_left {
                     return Err(BodyError::TooLarge);
                 }
                 bytes_left -= value.len();

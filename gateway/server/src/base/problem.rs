@@ -44,6 +44,15 @@ pub(crate) enum Unproven {
     OtherSignature,
 }
 
+/// Which limit of a request body was exceeded, and its value.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum BodyLimit {
+    Bytes(usize),
+    FormFields(usize),
+    /// Chunks of HTTP/1, or frames of HTTP/2, that have only a few bytes.
+    TinyChunks(usize),
+}
+
 /// Every error response of the gateway.
 #[derive(Clone, Debug)]
 pub(crate) enum Problem {
@@ -79,7 +88,7 @@ pub(crate) enum Problem {
     /// `Repeatability-First-Sent` is older than the retention, or in the future.
     FirstSentOutOfRange,
     /// The body is over the limit, in bytes.
-    BodyTooLarge(usize),
+    BodyTooLarge(BodyLimit),
     /// The body did not arrive whole.
     BodyIncomplete(String),
     /// The body did not arrive in time.

@@ -12,7 +12,7 @@ use oncegate_http::upstream::Unreachable;
 use oncegate_policy::process::Settings;
 use oncegate_policy::routes::{Guard, MissingKey, OnPluginError, OnStoreError, Route, ScopeSource};
 
-use super::problem::{Problem, Unproven};
+use super::problem::{BodyLimit, Problem, Unproven};
 
 /// One refusal, with sample values.
 #[derive(Debug)]
@@ -73,7 +73,7 @@ fn problems(route: &Route, guard: &Guard, settings: &Settings) -> Vec<Problem> {
             P::Unauthenticated { why: "The credential is missing.", challenges: Vec::new() },
         ),
         (authenticates, P::AuthUnavailable),
-        (true, P::BodyTooLarge(guard.max_body)),
+        (true, P::BodyTooLarge(BodyLimit::Bytes(guard.max_body))),
         (guard.on_plugin_error != OnPluginError::Forward, P::PluginFailed("timeout")),
         (true, P::UpstreamUnreachable(Unreachable::NoConnection)),
         (true, P::AttemptUnknown(UnknownReason::ConnectionLost)),

@@ -6,7 +6,7 @@ use oncegate_core::UnknownReason;
 use oncegate_http::listener::HeadLimit;
 use oncegate_http::upstream::Unreachable;
 
-use super::{Problem, Unproven};
+use super::{BodyLimit, Problem, Unproven};
 
 const NOT_EXECUTED: &str = "Nothing was executed.";
 const RETRY: &str = "Nothing was executed. Retry with the same key.";
@@ -39,7 +39,13 @@ impl Problem {
             Self::PluginFailed(reason) => {
                 return format!("{NOT_EXECUTED} The plugin failed: {reason}.").into();
             }
-            Self::BodyTooLarge(limit) | Self::TargetTooLong(limit) => {
+            Self::BodyTooLarge(BodyLimit::FormFields(limit)) => {
+                return format!("The limit is {limit} form fields.").into();
+            }
+            Self::BodyTooLarge(BodyLimit::TinyChunks(limit)) => {
+                return format!("The limit is {limit} tiny chunks. Send larger ones.").into();
+            }
+            Self::BodyTooLarge(BodyLimit::Bytes(limit)) | Self::TargetTooLong(limit) => {
                 return format!("The limit is {limit} bytes.").into();
             }
             Self::HeadTooLarge(HeadLimit::Lines(limit)) => {

@@ -16,9 +16,15 @@ use tokio::time::{Instant, timeout_at};
 
 use super::timeout::BodyDeadline;
 use crate::base::pass_reason::PassReason;
-use crate::base::problem::Problem;
+use crate::base::problem::{BodyLimit, Problem};
 use crate::exchange::request::context::Context;
 use crate::records::overload::BodyBuffer;
+
+/// A chunk or frame below this size is *tiny*: receiving it costs far more than its bytes do.
+const TINY_CHUNK_BYTES: usize = 32;
+/// The most tiny chunks of one body. A client that sends each token of its JSON as a chunk reaches this at about 2 MB,
+/// and only if no two of them arrive together: the listener merges those of HTTP/1.
+const TINY_CHUNKS_MAX: usize = 500_000;
 
 /// Why a body is not read to its end.
 pub(crate) enum Stop {
@@ -39,6 +45,7 @@ pub(crate) struct BodyReader {
     limit: usize,
     /// Whether `Content-Length` exceeds `limit`.
     is_declared_too_large: bool,
+    tiny_chunks: usize,
     deadline: BodyDeadline,
 }
 
@@ -53,6 +60,7 @@ impl BodyReader {
             buffer: gateway.overload.body(declared.and_then(|bytes| bytes.try_into().ok())),
             limit,
             is_declared_too_large: declared.is_some_and(|declared| declared > limit as u64),
+            tiny_chunks: 0,
             deadline: BodyDeadline::new(gateway.body_timeouts),
         }
     }
@@ -61,8 +69,9 @@ impl BodyReader {
     /// could smuggle a second key past the plugins. This is cancel-safe.
     pub(super) async fn advance(&mut self) -> Result<bool, Problem> {
         if self.is_declared_too_large {
-            return Err(Problem::BodyTooLarge(self.limit));
+            return Err(Problem::BodyTooLarge(BodyLimit::Bytes(self.limit)));
         }
+
         // A small body usually arrives with the head. Poll once first, to avoid a timer.
         let (frame, waited) = match self.body.frame().now_or_never() {
             Some(frame) => (frame, Duration::ZERO),
@@ -79,14 +88,19 @@ impl BodyReader {
             Problem::BodyIncomplete(format!("The request body broke off: {}.", chain(&error)))
         })?;
         let Ok(data) = frame.into_data() else { return Ok(false) };
-        let refusal = match data.len() > self.limit - self.buffer.len() {
-            true => Problem::BodyTooLarge(self.limit),
-            false if !self.buffer.add(&data) => Problem::Overloaded,
-            false => {
-                self.deadline.received(data.len(), waited);
-                return Ok(false);
-            }
+
+        self.tiny_chunks += usize::from(data.len() < TINY_CHUNK_BYTES);
+        let refusal = if data.len() > self.limit - self.buffer.len() {
+            Problem::BodyTooLarge(BodyLimit::Bytes(self.limit))
+        } else if self.tiny_chunks > TINY_CHUNKS_MAX {
+            Problem::BodyTooLarge(BodyLimit::TinyChunks(TINY_CHUNKS_MAX))
+        } else if !self.buffer.add(&data) {
+            Problem::Overloaded
+        } else {
+            self.deadline.received(data.len(), waited);
+            return Ok(false);
         };
+
         // Put the frame back, because the request may still be forwarded as a stream.
         self.body = Body::new(Resumed { first: Some(data), rest: std::mem::take(&mut self.body) });
         Err(refusal)

@@ -68,7 +68,7 @@ pub(crate) use self::unverified::lasting_caller;
 use super::identity::{CredentialRole, NoKey, is_transient, run_plugins_and_record};
 use crate::base::blocking_pool::may_be_large;
 use crate::base::pass_reason::PassReason;
-use crate::base::problem::Problem;
+use crate::base::problem::{BodyLimit, Problem};
 use crate::exchange::request::context::Context;
 
 /// For a larger body, what the plugins have parsed is freed as soon as the plan is made, and not when the request
@@ -137,7 +137,7 @@ pub(crate) async fn fingerprints(
 async fn list(input: Input<'_>) -> Result<Identities, NoKey> {
     let Input { context, view, .. } = input;
     let has_one_secret = context.generation.former_secret.is_none();
-    match run_plugins_and_record(context, context.rule(), view).await {
+    let listed = match run_plugins_and_record(context, context.rule(), view).await {
         Ok(output) if has_one_secret && outputs::is_only_output(input, &output) => {
             candidates::of_one(context, output)
         }
@@ -146,7 +146,13 @@ async fn list(input: Input<'_>) -> Result<Identities, NoKey> {
             let outputs = Box::pin(outputs::all(input, output, Purpose::Identities)).await?;
             Ok(candidates::of_all(context, outputs))
         }
+    };
+
+    if view.has_too_many_fields() {
+        let limit = BodyLimit::FormFields(plugin_host::FORM_FIELDS_MAX);
+        return Err(NoKey::Refused(Problem::BodyTooLarge(limit)));
     }
+    listed
 }
 
 /// Reads the look-first candidates from the store, and drops those that have no record.
@@ -223,7 +229,7 @@ fn redirected(context: &Context, view: &plugin_host::Request) -> Option<Arc<plug
     let host = authority.as_ref().map_or("", Authority::host);
     let matched = context.generation.policy.route(host, &view.method, &path)?;
     Arc::ptr_eq(matched.route, &context.route)
-        .then(|| Arc::new(plugin_host::Request { path, ..view.with_route(&view.route) }))
+        .then(|| Arc::new(plugin_host::Request { path, ..view.sharing_body(&view.route) }))
 }
 
 /// Adds or removes the trailing slash.

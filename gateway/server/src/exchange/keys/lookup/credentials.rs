@@ -45,7 +45,7 @@ pub(super) fn add(context: &Context, caller: &CallerDetails, list: &mut Vec<Rule
         let is_by_credential =
             *rule.scope == guard.scope || guard.fallback_sources().contains(rule.scope);
         if *source == Source::Plugins && is_by_credential {
-            let view = output.view.with_route(&output.view.route);
+            let view = output.view.sharing_body(&output.view.route);
             let view = Arc::new(plugin_host::Request { principal: None, ..view });
             let output = PluginOutput::new(output.plugin, output.tracking.clone(), view);
             added.push(RuleOutput { rule: *rule, output, source: Source::Credential });

@@ -221,7 +221,7 @@ pub(crate) fn view_under(
     {
         return Some(Arc::clone(view));
     }
-    let mut view = plugin_host::Request { principal, ..view.with_route(old.operation.as_str()) };
+    let mut view = plugin_host::Request { principal, ..view.sharing_body(old.operation.as_str()) };
     if let Some(path) = &old.requests.path {
         view.path_params = params_if_matching(path, &view.path)?;
     }

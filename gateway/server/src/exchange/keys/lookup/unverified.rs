@@ -199,7 +199,7 @@ fn split_token(view: &plugin_host::Request) -> Option<(Vec<u8>, plugin_host::Req
         .part("unverified/subject", Some(subject.to_string().as_bytes()));
     Tenant::read(&TENANT, &claims).frame(&mut |bytes| lasting.extend_from_slice(bytes));
 
-    let mut view = view.with_route(&view.route);
+    let mut view = view.sharing_body(&view.route);
     view.headers.insert(AUTHORIZATION, HeaderValue::from_static("any token"));
     Some((lasting, view))
 }
