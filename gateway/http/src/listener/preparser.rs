@@ -10,7 +10,7 @@ mod grammar;
 mod head;
 mod target;
 
-use self::chunks::Chunks;
+use self::chunks::{Chunks, WholeChunks};
 use self::head::{Framing, Head};
 pub(super) use self::target::escape_target;
 use super::refusal::{HeadLimits, Refusal};
@@ -44,6 +44,21 @@ impl Preparser {
     /// Validates the bytes that follow those accepted so far, and returns how many of them hyper
     /// may read. Returns 0 while a head is incomplete: call it again with the same bytes and more.
     pub(super) fn validate(&mut self, bytes: &[u8]) -> Result<usize, Refusal> {
+        self.read(bytes, &mut WholeChunks::default())
+    }
+
+    /// Like [`Preparser::validate`], and merges tiny chunks in place. Returns how many bytes were valid, and how many
+    /// bytes at the start of `bytes` now stand for those.
+    pub(super) fn validate_and_merge(
+        &mut self,
+        bytes: &mut [u8],
+    ) -> Result<(usize, usize), Refusal> {
+        let mut whole = WholeChunks::default();
+        let validated = self.read(bytes, &mut whole)?;
+        Ok((validated, whole.merge(&mut bytes[..validated])))
+    }
+
+    fn read(&mut self, bytes: &[u8], whole: &mut WholeChunks) -> Result<usize, Refusal> {
         match &mut self.phase {
             Phase::Head(head) => {
                 let Some((length, framing, upgrade)) = head.read(bytes, &self.limits)? else {
@@ -59,7 +74,7 @@ impl Preparser {
             }
             Phase::Length(_) => Ok(self.validate_fixed_body(bytes)),
             Phase::Chunked(chunks) => {
-                let (length, ended) = chunks.read(bytes)?;
+                let (length, ended) = chunks.read(bytes, whole)?;
                 if ended {
                     self.end_message();
                 }

@@ -265,12 +265,12 @@ impl StrictStream {
     ) -> Poll<io::Result<()>> {
         let start = buffer.filled().len();
         ready!(pinned(&mut self.stream).poll_read(cx, buffer))?;
-        let read = &buffer.filled()[start..];
+        let read = &mut buffer.filled_mut()[start..];
         if !read.is_empty() {
-            let validated =
-                self.preparser.validate(read).map_err(|refusal| self.body_error(refusal))?;
+            let result = self.preparser.validate_and_merge(read);
+            let (validated, merged) = result.map_err(|refusal| self.body_error(refusal))?;
             self.buffered.extend_from_slice(&read[validated..]);
-            buffer.set_filled(start + validated);
+            buffer.set_filled(start + merged);
         }
         Poll::Ready(Ok(()))
     }
