@@ -15,23 +15,31 @@ const BUFFER_MAX: usize = 64 << 10;
 /// The most chunks that are kept. Each may keep its whole read buffer alive.
 const CHUNKS_MAX: usize = 16;
 
+const SUPERSEDED: &str = "another attempt has taken over the request body";
+const NOT_KEPT: &str = "the start of the request body is no longer kept";
+
 /// The handle that can start the body again.
 pub(super) struct RewindableBody(Arc<Mutex<RewindState>>);
 
 /// The body of one attempt.
-struct BodyReader(Arc<Mutex<RewindState>>);
+struct BodyReader {
+    state: Arc<Mutex<RewindState>>,
+    attempt: u32,
+}
 
 struct RewindState {
     /// The chunks that were read from the client. `None` if they exceeded a limit.
     sent: Option<Vec<Bytes>>,
-    /// How many of them the current attempt has sent.
+    /// The number of the current attempt.
+    attempt: u32,
+    /// How many chunks the current attempt has sent.
     position: usize,
     rest: Body,
 }
 
 impl RewindableBody {
     pub(super) fn new(rest: Body) -> Self {
-        let state = RewindState { sent: Some(Vec::new()), position: 0, rest };
+        let state = RewindState { sent: Some(Vec::new()), attempt: 0, position: 0, rest };
         Self(Arc::new(Mutex::new(state)))
     }
 
@@ -40,10 +48,16 @@ impl RewindableBody {
         self.0.lock().sent.is_some()
     }
 
-    /// Returns the body from its start. The previous reader must have been dropped.
+    /// Returns the body from its start. From then on, the reader of an earlier attempt fails: it would take
+    /// chunks away from this one. This one fails too if the start of the body is no longer kept.
     pub(super) fn send(&self) -> Body {
-        self.0.lock().position = 0;
-        Body::new(BodyReader(Arc::clone(&self.0)))
+        let mut state = self.0.lock();
+        state.attempt += 1;
+        state.position = 0;
+        if state.sent.is_none() {
+            return Body::from_stream(futures::stream::iter([Err::<Bytes, _>(NOT_KEPT)]));
+        }
+        Body::new(BodyReader { state: Arc::clone(&self.0), attempt: state.attempt })
     }
 }
 
@@ -74,7 +88,11 @@ impl hyper::body::Body for BodyReader {
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
+        if state.attempt != self.attempt {
+            return Poll::Ready(Some(Err(axum::Error::new(SUPERSEDED))));
+        }
+
         if let Some(data) = state.to_resend().first().cloned() {
             state.position += 1;
             return Poll::Ready(Some(Ok(Frame::data(data))));
@@ -90,12 +108,12 @@ impl hyper::body::Body for BodyReader {
     }
 
     fn is_end_stream(&self) -> bool {
-        let state = self.0.lock();
-        state.to_resend().is_empty() && state.rest.is_end_stream()
+        let state = self.state.lock();
+        state.attempt == self.attempt && state.to_resend().is_empty() && state.rest.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {
-        let state = self.0.lock();
+        let state = self.state.lock();
         let to_resend: u64 = state.to_resend().iter().map(|data| data.len() as u64).sum();
         let mut hint = state.rest.size_hint();
         if let Some(upper) = hint.upper() {
@@ -140,5 +158,15 @@ mod tests {
         assert!(upload.is_rewindable());
         first.frame().await.expect("a piece").expect("no error");
         assert!(!upload.is_rewindable());
+        assert!(upload.send().collect().await.is_err());
+    }
+
+    #[tokio::test]
+    async fn an_earlier_attempt_cannot_take_chunks_from_the_current_one() {
+        let upload = chunks(&[5, 6]);
+        let earlier = upload.send();
+        let current = upload.send();
+        assert!(earlier.collect().await.is_err());
+        assert_eq!(current.collect().await.expect("whole").to_bytes().len(), 11);
     }
 }
