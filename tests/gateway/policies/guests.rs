@@ -10,7 +10,7 @@ use oncegate_test_support::{Answer, Gateway, Reply, Request, Upstream};
 use serde_json::json;
 use tempfile::TempDir;
 
-use super::init::{oncegate_in, start};
+use super::init::{oncegate_in, serve, start};
 use crate::common::current_problem;
 
 struct Storefront {
@@ -258,4 +258,40 @@ async fn a_search_that_cannot_find_a_machines_key_does_not_call_it_unused() {
         missed.err.contains("machine token") && !missed.err.contains("never used"),
         "{missed:?}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_key_in_a_mutations_directive_runs_once_without_a_caller() {
+    for caller in ["header:X-Api-Key", "cookie:session"] {
+        let api = Upstream::start().await;
+        api.always(|_| Reply::status(200).json(r#"{"data":{"pay":"private"}}"#));
+        let (gateway, _directory) =
+            serve(&api.url(), &format!("--api graphql --caller {caller}")).await;
+        let with_key = |key: &str| mutation(&format!(r#"Pay {{ pay @idempotent(key: "{key}") }}"#));
+
+        gateway.send(with_key("a7")).await.is_fresh(200);
+        let retry = gateway.send(with_key("a7")).await;
+        assert!(retry.status == 409 && retry.text().contains("answer-withheld"), "{retry:?}");
+        gateway.send(with_key("a8")).await.is_fresh(200);
+        gateway.send(with_key("a7").header("Cookie", "cart=ben")).await.is_fresh(200);
+
+        for _ in 0..2 {
+            assert_eq!(gateway.send(mutation("Pay { pay }")).await.outcome(), Some("unprotected"));
+        }
+        assert_eq!(api.runs(), 5);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_key_in_the_arguments_of_a_tool_runs_once_without_a_caller() {
+    let api = Upstream::start().await;
+    api.always(|_| Reply::status(200).json(r#"{"jsonrpc":"2.0","id":1,"result":{}}"#));
+    let (gateway, _directory) = serve(&api.url(), "--api mcp --caller header:X-Api-Key").await;
+    let params = json!({ "name": "pay", "arguments": { "idempotency_key": "a7" } });
+    let call = json!({ "jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params });
+    let send = || gateway.send(Request::post("/mcp").json(&call.to_string()));
+
+    send().await.is_fresh(200);
+    assert!(send().await.text().contains("answer-withheld"));
+    assert_eq!(api.runs(), 1);
 }

@@ -107,7 +107,8 @@ async fn has_sent_key(request: &Unfinished<'_>, reader: &mut BodyReader) -> Resu
             Err(problem) => return Err(problem),
         }
     }
-    Ok(matches!(verdict, Verdict::Key(output) if !output.is_derived()))
+    let Verdict::Key(output) = verdict else { return Ok(false) };
+    Ok(output.is_chosen_by_client(&request.context.generation.policy, request.context.rule()))
 }
 
 /// Reads the start of the body, and returns whether that was all of it.

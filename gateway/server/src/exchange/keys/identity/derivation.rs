@@ -45,17 +45,23 @@ impl PluginOutput {
         matches!(self.tracking.key, KeySource::Derived(_))
     }
 
+    /// Whether the client has chosen the key. A plugin may have derived one from that choice, as for GraphQL's
+    /// `@idempotent(key: "…")`.
+    pub(crate) fn is_chosen_by_client(&self, policy: &PolicySet, rule: KeyRule<'_>) -> bool {
+        let KeySource::Derived(parts) = &self.tracking.key else { return true };
+        let Some(prefix) = policy.properties_of(&rule.plugins[self.plugin]).id_prefix else {
+            return false;
+        };
+        let mut parts = parts.iter();
+        prefix
+            .iter()
+            .all(|constant| matches!(parts.next(), Some(Part::Text(text)) if text == constant))
+    }
+
     /// Whether the key is made from the request's content, and is not the id of one operation.
     pub(crate) fn is_by_content(&self, policy: &PolicySet, rule: KeyRule<'_>) -> bool {
-        let KeySource::Derived(parts) = &self.tracking.key else { return false };
-        let plugin = policy.properties_of(&rule.plugins[self.plugin]);
-        let begins_with = |constants: &[&str]| {
-            let mut parts = parts.iter();
-            constants
-                .iter()
-                .all(|constant| matches!(parts.next(), Some(Part::Text(text)) if text == constant))
-        };
-        plugin.derived_keys == KeyKind::Content && !plugin.id_prefix.is_some_and(begins_with)
+        !self.is_chosen_by_client(policy, rule)
+            && policy.properties_of(&rule.plugins[self.plugin]).derived_keys == KeyKind::Content
     }
 
     /// The scope of the route, and the parts that the plugin adds to it.

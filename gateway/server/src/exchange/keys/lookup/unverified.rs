@@ -89,7 +89,7 @@ fn is_unverified_delivery(
         && generation.verifier_among(rule.plugins).is_none()
 }
 
-/// The records of a request in which a rule finds no caller. It has none unless its client has sent the key: all
+/// The records of a request in which a rule finds no caller. It has none unless its client has chosen the key: all
 /// visitors may send equal content.
 pub(super) fn without_caller(
     context: &Context,
@@ -97,7 +97,7 @@ pub(super) fn without_caller(
     rule_output: &RuleOutput<'_>,
 ) -> Vec<ClosedRecord> {
     let PluginOutput { tracking, view, .. } = &rule_output.output;
-    let KeySource::Client(key) = &tracking.key else { return Vec::new() };
+    let Some(key) = &chosen_key(settings, rule_output) else { return Vec::new() };
     let Ok(narrowed) = plugin_host::Entries::of(&tracking.scope, view) else { return Vec::new() };
     if !context.guard().forwards_without_scope() || asks_for_token(view) {
         return Vec::new();
@@ -106,8 +106,9 @@ pub(super) fn without_caller(
     let mut caller = Vec::new();
     let mut framer = Framer::new(|bytes| caller.extend_from_slice(bytes));
     framer.part("unverified/nobody", None);
-    // Two guests may both choose a key such as `1`. Whatever else tells them apart counts then.
-    if !is_random(key.expose().as_bytes()) {
+    // Two guests may both choose a key such as `1`. Whatever else tells them apart counts then. A derived key does
+    // not show how random the client's choice was.
+    if rule_output.output.is_derived() || !is_random(key.expose().as_bytes()) {
         for value in view.headers.get_all(AUTHORIZATION) {
             framer.part("authorization", Some(value.as_bytes()));
         }
@@ -121,6 +122,23 @@ pub(super) fn without_caller(
     identities
         .map(|identity| ClosedRecord { planned: planned(identity), key: key.clone() })
         .collect()
+}
+
+/// The key that the client has chosen. If a plugin derives one from that choice, no secret goes into it, so that no
+/// change of the secret loses the record.
+fn chosen_key(
+    settings: DerivationSettings<'_>,
+    RuleOutput { rule, output, .. }: &RuleOutput<'_>,
+) -> Option<Key> {
+    if !output.is_chosen_by_client(settings.policy, *rule) {
+        return None;
+    }
+    match &output.tracking.key {
+        KeySource::Client(key) => Some(key.clone()),
+        KeySource::Derived(parts) => {
+            Some(plugin_host::Entries::of(parts, &output.view).ok()?.derived_key(None))
+        }
+    }
 }
 
 /// Whether it is OAuth's request for a token. A library often gives it the key of the call that needs the token, and
