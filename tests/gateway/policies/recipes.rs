@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use oncegate_test_support::{Request, Upstream};
+use oncegate_test_support::{Reply, Request, Upstream};
 
 use super::init::{oncegate_in, serve, start};
 
@@ -112,4 +112,21 @@ fn check_warns_if_a_key_made_from_content_would_replace_that_of_the_client() {
             "{checked:?}"
         );
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_largest_tool_call_runs_once_even_with_a_cut_string_and_the_largest_response() {
+    let text = "x".repeat((16 << 20) - 200);
+    let api = Upstream::start().await;
+    let result = format!(r#"{{"jsonrpc":"2.0","id":1,"result":{{"text":"{text}"}}}}"#);
+    api.always(move |_| Reply::status(200).json(&result));
+    let (gateway, _directory) = serve(&api.url(), "--api mcp --caller header:X-Api-Key").await;
+
+    // Half a surrogate pair has no canonical form, so the plugin hashes the arguments itself.
+    let params = format!(r#"{{"name":"book_room","arguments":{{"note":"{text}\ud83d"}}}}"#);
+    let call = format!(r#"{{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{params}}}"#);
+    let send = || gateway.send(Request::post("/mcp").header("X-Api-Key", "ana").json(&call));
+    let first = send().await;
+    send().await.is_replay_of(first.is_fresh(200));
+    assert_eq!(api.runs(), 1);
 }

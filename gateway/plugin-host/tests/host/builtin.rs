@@ -309,3 +309,20 @@ async fn winch_and_cranelift_give_the_same_decisions() {
         }
     }
 }
+
+#[tokio::test]
+async fn header_key_is_not_called_without_its_header_unless_that_is_required() {
+    let host = host();
+    let keyless = post(&[("idempotency-key", b"for another plugin")], "{}");
+    for (config, is_called) in [
+        (r#"{"header":"X-Key"}"#, false),
+        (r#"{"header":"X-Key","any_text":true,"retention_ms":5}"#, false),
+        (r#"{"header":"X-Key","required":true}"#, true),
+    ] {
+        let plugin = load(&host, "oncegate-header-key", config).await.expect("loads");
+        let attributes = &plugin.manifest().attributes;
+        let has_shortcut = attributes.contains(&("passes-without-header".into(), "X-Key".into()));
+        assert_eq!(has_shortcut, !is_called, "{config}");
+        assert_eq!(plugin.decide(&keyless).await, plugin.decide_in_guest(&keyless).await);
+    }
+}

@@ -138,6 +138,19 @@ async fn a_failed_call_can_be_tried_on_another_plugin() {
 }
 
 #[tokio::test]
+async fn only_a_plugin_with_time_per_mib_gets_more_time_for_a_large_body() {
+    let wall_time = Duration::from_millis(100);
+    let host = host_with(|limits| limits.wall_time = wall_time);
+    let large = message(&" ".repeat(5 << 19));
+    for (has_time_per_mib, limit) in [(false, wall_time), (true, 3 * wall_time)] {
+        let source = PluginSource { has_time_per_mib, ..source(GUEST, "{}") };
+        let plugin = host.load(source).await.expect("loads");
+        let result = plugin.interpret(&hostile("loop"), &large).await;
+        assert_eq!(result.err(), Some(DeriveError::TimedOut { limit }));
+    }
+}
+
+#[tokio::test]
 async fn an_endless_export_times_out() {
     let host = host_with(|limits| limits.wall_time = Duration::from_millis(500));
     let plugin = keep_compiled(&host, GUEST, "{}").await;

@@ -3,7 +3,7 @@
 pub(super) mod head;
 mod lenient;
 #[cfg(test)]
-mod path_tests;
+pub(super) mod path_tests;
 mod untrusted_proxy;
 
 use std::sync::Arc;

@@ -235,15 +235,15 @@ mod tests {
         let mut data = Vec::new();
         let mut count = 0;
         loop {
-            let Ok(httparse::Status::Complete((start, size))) = httparse::parse_chunk_size(wire)
-            else {
-                panic!("no size in {wire:?}");
-            };
+            let start = memchr::memmem::find(wire, CRLF).expect("a size line") + CRLF.len();
+            let line = str::from_utf8(&wire[..start]).expect("text");
+            let digits = line.split([' ', ';', '\r']).next().expect("a size");
+            let size = usize::from_str_radix(digits, 16).expect("a number");
             if size == 0 {
                 return (data, count);
             }
-            data.extend(&wire[start..][..size as usize]);
-            wire = &wire[start + size as usize + CRLF.len()..];
+            data.extend(&wire[start..][..size]);
+            wire = &wire[start + size + CRLF.len()..];
             count += 1;
         }
     }

@@ -165,3 +165,27 @@ where
     let first = futures::stream::once(async { Ok(Frame::data(first)) });
     Body::new(StreamBody::new(first.chain(BodyStream::new(rest))))
 }
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+
+    use super::*;
+    use crate::exchange::exchange;
+    use crate::exchange::route::path_tests::{Executions, gateway};
+
+    #[tokio::test]
+    async fn a_body_with_too_many_tiny_chunks_is_refused() {
+        let executions = Executions::default();
+        let chunk = Ok::<_, Infallible>(Bytes::from_static(b"a"));
+        let chunks = futures::stream::repeat(chunk).take(TINY_CHUNKS_MAX + 1);
+        let request = http::Request::post("/pay/1").header("host", "a.example");
+        let request = request.body(Body::from_stream(chunks)).expect("a request");
+
+        let response = exchange(gateway(&executions).await, request).await;
+        assert_eq!(response.status(), 413);
+        let text = response.into_body().collect().await.expect("a body").to_bytes();
+        assert!(String::from_utf8_lossy(&text).contains("500000 tiny chunks"), "{text:?}");
+        assert!(executions.lock().is_empty());
+    }
+}

@@ -44,9 +44,9 @@ upstream = "u"
 "#;
 
 /// The decoded path of each execution, and whether it had a key.
-type Executions = Arc<Mutex<Vec<(Vec<u8>, bool)>>>;
+pub(crate) type Executions = Arc<Mutex<Vec<(Vec<u8>, bool)>>>;
 
-async fn gateway(executions: &Executions) -> Arc<Gateway> {
+pub(crate) async fn gateway(executions: &Executions) -> Arc<Gateway> {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("policy.toml");
     std::fs::write(&path, POLICY).expect("written");

@@ -23,8 +23,7 @@ pub struct Row {
     /// How it is sent.
     pub way: Way,
     pub(super) has_caller: bool,
-    /// The status for a large body that exceeds a limit of the plugin: its longest batch, or its memory.
-    /// 0.4.0 gives the same.
+    /// The status for a large body that exceeds a limit: the fields of a form, or a plugin's longest batch or memory.
     pub(super) refusal: Option<u16>,
     pub(super) path: &'static str,
     /// What the recipe needs around a shape, which takes the place of `*`.
@@ -61,13 +60,13 @@ const EVENT: &str = r#"{"id":"e","detail-type":"order","x":*}"#;
 /// Every row.
 pub const ROWS: &[Row] = &[
     row("E110", "json", "/orders", JSON),
-    row("E111", "json", "/orders", FORMS),
+    Row { refusal: Some(413), ..row("E111", "json", "/orders", FORMS) },
     Row { way: Way::Gzip, ..row("E112", "json", "/orders", &[ONE_NAME]) },
-    row("E113", "forms", "/orders", FORMS),
+    Row { refusal: Some(413), ..row("E113", "forms", "/orders", FORMS) },
     row("E114", "openai", "/v1/chat/completions", WORST),
     row("E115", "anthropic", "/v1/messages", WORST),
-    row("E116", "outbound", "/v1/charges", &[ONE_NAME, FIELDS]),
-    row("E117", "receipts", "/orders", &[ONE_NAME, FIELDS]),
+    Row { refusal: Some(413), ..row("E116", "outbound", "/v1/charges", &[ONE_NAME, FIELDS]) },
+    Row { refusal: Some(413), ..row("E117", "receipts", "/orders", &[ONE_NAME, FIELDS]) },
     Row { frame: VARIABLES, ..row("E118", "graphql", "/graphql", WORST) },
     Row { refusal: Some(500), ..row("E119", "graphql", "/graphql", &[MUTATION, NUMBERS]) },
     Row { frame: TOOL_CALL, ..row("E120", "mcp", "/mcp", WORST) },
