@@ -87,7 +87,7 @@ pub(crate) enum Problem {
     KeyExpired { status: u16 },
     /// `Repeatability-First-Sent` is older than the retention, or in the future.
     FirstSentOutOfRange,
-    /// The body is over the limit, in bytes.
+    /// The body exceeds this limit.
     BodyTooLarge(BodyLimit),
     /// The body did not arrive whole.
     BodyIncomplete(String),

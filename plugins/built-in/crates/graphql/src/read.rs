@@ -33,8 +33,10 @@ fn text(pointer: &str) -> Result<(Option<String>, bool), InDoubt> {
 
 /// Reads and parses the whole body, and returns the string at `pointer`.
 fn long_text(pointer: &str) -> Option<String> {
-    let json: Value = serde_json::from_slice(&whole_body()?).ok()?;
-    string_at(&json, pointer)
+    let mut json: Value = serde_json::from_slice(&whole_body()?).ok()?;
+    // A copy of the longest text would not fit into the plugin's memory.
+    let Value::String(text) = json.pointer_mut(pointer)?.take() else { return None };
+    Some(text)
 }
 
 /// Reads the operation at the JSON pointer `place`: `""` for the whole body, or `/0`, `/1`, ... in a batch.
