@@ -35,3 +35,4 @@ policies:
     key = ["client-key"]
     missing_key = "reject"
     scope = { header = "X-Api-Key" }
+    fingerprint = { accounts = true }

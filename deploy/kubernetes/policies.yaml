@@ -25,3 +25,4 @@ data:
     key = ["client-key"]
     missing_key = "reject"
     scope = { header = "X-Api-Key" }
+    fingerprint = { accounts = true }

@@ -18,7 +18,7 @@ mod telemetry;
 pub use self::app::watch::WatchedFiles;
 pub use self::app::{
     App, Interrupted, Signals, announce, ask_to_stop, expect_new_store, has_served_here, open_side,
-    start, stored_key_history,
+    quick_policy, start, stored_key_history,
 };
 pub use self::base::refusals;
 pub use self::exchange::{

@@ -6,6 +6,8 @@ use std::process::{Command, Stdio};
 
 use oncegate_test_support::gateway::binary;
 use oncegate_test_support::process::{Process, Signal};
+use oncegate_test_support::world::{BODY, KEY};
+use oncegate_test_support::{Connection, Request, Upstream};
 
 use crate::common::{demo_policy, oncegate, text};
 
@@ -121,34 +123,77 @@ fn the_demo_charges_once_replays_refuses_a_reused_key_joins_a_stream_and_answers
     assert_eq!(demo.interrupted(), Some(0), "Ctrl-C drains and ends");
 }
 
-/// `serve --upstream`.
-#[tokio::test]
-async fn serving_without_a_file_guards_writes_with_a_key() {
-    use oncegate_test_support::world::{BODY, KEY};
-    use oncegate_test_support::{Connection, Request, Upstream};
-
-    let upstream = Upstream::start().await;
-    let directory = tempfile::tempdir().expect("a temporary directory");
-    let store = format!("embedded:{}", directory.path().join("store").display());
-    let url = upstream.address().to_string();
-    let arguments = ["serve", "--upstream", &url, "--listen", "127.0.0.1:0", "--store", &store];
+/// Starts `serve` on the embedded store in this directory, and connects to it.
+async fn serve(source: [&str; 2], directory: &Path) -> (ChildProcess, Connection) {
+    let store = format!("embedded:{}", directory.join("store").display());
+    let arguments = ["serve", source[0], source[1], "--listen", "127.0.0.1:0", "--store", &store];
     let mut gateway = ChildProcess::start(&arguments);
     let printed = gateway.printed_until("admin on");
-    let address = printed
-        .lines()
-        .find_map(|line| line.strip_prefix("listening on http://"))
-        .expect("an address")
-        .parse()
-        .expect("an address");
-    let mut connection = Connection::to(address).await;
-    let keyed = Request::post("/anything").header("Authorization", "Bearer t").key(KEY).json(BODY);
-    let first = connection.exchange(&keyed).await;
+    let address = printed.lines().find_map(|line| line.strip_prefix("listening on http://"));
+    let address = address.expect("an address").parse().expect("an address");
+    (gateway, Connection::to(address).await)
+}
+
+fn write_for_account(key: &str, account: &str) -> Request {
+    let request = Request::post("/anything").header("Authorization", "Bearer t");
+    request.header("X-Tenant-Id", account).key(key).json(BODY)
+}
+
+#[tokio::test]
+async fn serving_without_a_file_guards_writes_with_a_key() {
+    let upstream = Upstream::start().await;
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let url = upstream.address().to_string();
+    let (gateway, mut connection) = serve(["--upstream", &url], directory.path()).await;
+
+    let first = connection.exchange(&write_for_account(KEY, "north")).await;
     first.is_fresh(201);
-    connection.exchange(&keyed).await.is_replay_of(&first);
+    connection.exchange(&write_for_account(KEY, "north")).await.is_replay_of(&first);
+    assert_eq!(connection.exchange(&write_for_account(KEY, "south")).await.status, 422);
+
     let nobody = Request::post("/anything").key(KEY).json(BODY);
     connection.exchange(&nobody).await.is_problem(401, "scope-missing", "same-key");
     let keyless = connection.exchange(&Request::post("/anything").json(BODY)).await;
     assert_eq!(keyless.outcome(), Some("unprotected"));
     assert_eq!(upstream.runs(), 2);
     assert_eq!(gateway.interrupted(), Some(0));
+}
+
+/// The policy that 0.8.0 generates, without its upstream.
+const WITHOUT_ACCOUNTS: &str = r#"
+[plugin.client-key]
+component = "builtin:header-key"
+config = { header = "Idempotency-Key", required = false }
+
+[[route]]
+operation = "any"
+match = { path = "/{*path}" }
+upstream = "default"
+key = ["client-key"]
+missing_key = "forward"
+scope = { header = "Authorization" }
+"#;
+
+#[tokio::test]
+async fn serving_without_a_file_finds_the_records_whose_fingerprint_has_no_account() {
+    let upstream = Upstream::start().await;
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let url = upstream.url();
+    let policy = directory.path().join("policy.toml").display().to_string();
+    let text = format!("upstream.default.endpoints = [{url:?}]\n{WITHOUT_ACCOUNTS}");
+    std::fs::write(&policy, text).expect("a file can be written");
+
+    let (gateway, mut connection) = serve(["--config", &policy], directory.path()).await;
+    let old = connection.exchange(&write_for_account("old", "north")).await;
+    old.is_fresh(201);
+    assert_eq!(gateway.interrupted(), Some(0));
+
+    for key in ["at-the-upgrade", "after-a-restart"] {
+        let (gateway, mut connection) = serve(["--upstream", &url], directory.path()).await;
+        connection.exchange(&write_for_account("old", "north")).await.is_replay_of(&old);
+        connection.exchange(&write_for_account(key, "north")).await.is_fresh(201);
+        assert_eq!(connection.exchange(&write_for_account(key, "south")).await.status, 422);
+        assert_eq!(gateway.interrupted(), Some(0));
+    }
+    assert_eq!(upstream.runs(), 3);
 }

@@ -9,10 +9,11 @@ use oncegate_config::error::{Problem, Problems};
 use oncegate_config::layers::Environment;
 use oncegate_plugin_author::user_compile_cache;
 use oncegate_policy::init::parse_upstream;
-use oncegate_policy::loading;
 use oncegate_policy::loading::Quick;
 use oncegate_policy::values::Edition;
-use oncegate_server::{EarlierKeys, Interrupted, announce, ask_to_stop, process_log, start};
+use oncegate_server::{
+    EarlierKeys, Interrupted, announce, ask_to_stop, process_log, quick_policy, start,
+};
 
 use super::failure::Failure;
 use super::image::require_volume;
@@ -90,8 +91,9 @@ pub(super) async fn run(serve: Serve) -> Result<(), Failure> {
                 scope: serve.scope,
                 upstream_timeout: serve.upstream_timeout,
                 max_body: serve.max_body,
+                without_accounts_until: None,
             };
-            let loaded = loading::quick(&quick, &Environment::of_process());
+            let loaded = quick_policy(quick, &Environment::of_process()).await;
             (loaded.map_err(name_options)?, None)
         }
         (None, None) => {

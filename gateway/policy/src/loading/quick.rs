@@ -4,13 +4,15 @@
 //!   methods are streamed. The route lists no methods, so that no unusual method bypasses the
 //!   guard.
 //! - All paths are one operation. The path is part of the fingerprint, so a key that is reused on
-//!   another path is refused.
+//!   another path is refused. So is a key that is reused for another account.
 //! - The default scope is the `Authorization` header. A shared scope would give one tenant's
 //!   response to any other who sends the same key and body, so the operator must choose `shared`
 //!   explicitly. A request with a key and without `Authorization` is refused as `scope-missing`.
 //! - If a credential is signed for each request (AWS, OAuth 1, Digest), only its key id or user
 //!   name is the scope. Otherwise retries would run again. If it has no stable part (Negotiate,
 //!   NTLM), the request is refused as `scope-missing`.
+
+use std::time::SystemTime;
 
 use figment::value::{Dict, Value};
 use oncegate_config::error::Problems;
@@ -38,6 +40,8 @@ pub struct Quick {
     pub upstream_timeout: Option<String>,
     /// The route's `max_body`, written as in a policy file, if not the default one.
     pub max_body: Option<String>,
+    /// The end of an overlap for records whose fingerprint has no account, if the store has such records.
+    pub without_accounts_until: Option<SystemTime>,
 }
 
 /// Builds and validates the policy. Environment variables override its settings.
@@ -90,7 +94,17 @@ fn route(quick: &Quick) -> Value {
         ("key", Value::from(vec!["client-key"])),
         ("missing_key", "forward".into()),
         ("scope", scope),
+        ("fingerprint", table([("accounts", true.into())]).into()),
     ]);
+
+    if let Some(until) = quick.without_accounts_until {
+        let overlap = table([
+            ("fingerprint", table([("accounts", false.into())]).into()),
+            ("until", humantime::format_rfc3339_seconds(until).to_string().into()),
+        ]);
+        route.insert("overlap".to_owned(), overlap.into());
+    }
+
     for (field, given) in
         [("upstream_timeout", &quick.upstream_timeout), ("max_body", &quick.max_body)]
     {

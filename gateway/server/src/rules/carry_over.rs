@@ -110,6 +110,27 @@ pub fn history_of_files(policy: PolicySet, digests: Digests) -> KeyHistory {
     KeyHistory::of_files(Outline::new(policy, digests).policy())
 }
 
+/// The end of the overlap that a policy needs if its fingerprint has changed, and nothing else.
+pub(crate) fn end_of_old_fingerprint(
+    policy: PolicySet,
+    source: KeyHistory,
+    now: SystemTime,
+) -> Option<SystemTime> {
+    let digests = Digests::of_files(&policy);
+    let outline = Outline::new(policy, digests);
+    let history = History::without_settings(source, outline.policy());
+
+    let mut end = None;
+    for verdict in judge(&history, outline.policy(), now) {
+        for old in &verdict.old_rules {
+            if verdict.rules.own.has_only_changed(&old.rule, Part::Fingerprint) {
+                end = end.max(Some(verdict.ends_of(old, now).usual));
+            }
+        }
+    }
+    end
+}
+
 /// Writes the needed overlaps into `draft`, the editable text of the new policy. After an error, `draft` must not
 /// be saved.
 ///
