@@ -190,8 +190,10 @@ impl Oracle {
         attempt.expected.iter().filter_map(move |(policy, outcome)| {
             let first = match outcome {
                 Outcome::Replayed(first) => &earlier[*first],
-                // It does not show whose record it has found. All twins are made from the first attempt.
-                Outcome::Withheld => earlier.first()?,
+                // It does not show whose record it has found. All twins are made from one attempt.
+                Outcome::Withheld => earlier
+                    .iter()
+                    .find(|first| first.expected.contains(&(*policy, Outcome::Fresh)))?,
                 Outcome::Fresh
                 | Outcome::Unprotected
                 | Outcome::Unguarded
@@ -226,11 +228,29 @@ impl Oracle {
             if due.all(|(policy, first)| may_pass_by(policy, first, attempt)) {
                 return Ok(Some("exception, only an old rule joins two requests after the change"));
             }
+            if attempt.policy < first.policy
+                && *attempt.by_own_policy() == Outcome::Withheld
+                && self.has_key_and_caller(site, first).await
+            {
+                return Ok(Some("exception, only the gateway with the new policy finds a caller"));
+            }
             let is_removed = is_unguarded(first) || is_unguarded(attempt);
             return Ok(is_removed.then_some("exception, a guard was removed"));
         }
         if matches!(attempt.outcome, Outcome::Refused(..)) {
             return Ok(None);
+        }
+        if attempt.outcome == Outcome::Mismatch
+            && attempt
+                .expected
+                .iter()
+                .any(|(policy, outcome)| *policy < first.policy && *outcome == Outcome::Replayed(0))
+            && attempt.expected.contains(&(first.policy, Outcome::Fresh))
+            && !self.has_key_and_caller(site, attempt).await
+        {
+            return Ok(Some(
+                "exception, only old rules protect it, and another caller has its record",
+            ));
         }
         let (one, other) = (&first.write.endpoint, &attempt.write.endpoint);
         let is_same_endpoint = one.is_at(other);
@@ -254,6 +274,12 @@ impl Oracle {
             .iter()
             .any(is_shared)
             .then_some("exception, one operation had both endpoints in turn"))
+    }
+
+    /// Whether the policy that served an attempt finds both in it. Its plain gateway then replays the attempt.
+    async fn has_key_and_caller(&self, site: &Site, attempt: &Attempt) -> bool {
+        let plain = &self.plain[attempt.policy].gateway;
+        matches!(exchange(site, plain, &attempt.write, usize::MAX).await, Outcome::Replayed(_))
     }
 
     /// The operation of an endpoint under each policy.
