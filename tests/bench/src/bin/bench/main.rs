@@ -28,6 +28,7 @@ mod plugins;
 mod postgres;
 mod process;
 mod profile;
+mod recipes;
 mod replica;
 mod report;
 mod rounds;
@@ -59,10 +60,11 @@ use crate::trials::{LONG_TRIAL, TRIALS, Trial};
 #[command(about = "Measures the gateway beside others, and says which targets are met")]
 struct Arguments {
     /// Targets to measure, such as P2,P3; without this and `--contenders`, all but P24. P26 and I4 need
-    /// `ONCEGATE_BASELINE_BIN`.
+    /// `ONCEGATE_BASELINE_BIN`. R is the table of recipes and commands, R1 to R6 are its parts, and a name such
+    /// as `graphql` is one of its rows.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
-    /// The gateway is the binary of `cargo install`: measures its targets, I1 to I4 and P28 to P30.
+    /// The gateway is the binary of `cargo install`: measures its targets, I1 to I4, P28 to P30, and R.
     #[arg(long)]
     installed: bool,
     /// How often each has its turn; figures are medians over them.
@@ -95,6 +97,7 @@ fn main() -> Result<()> {
         .iter()
         .map(|ratio| ratio.target)
         .chain(TRIALS.iter().map(|(target, _)| *target))
+        .chain(recipes::names())
         .collect();
     for target in &arguments.only {
         ensure!(known.contains(target.as_str()), "no target {target}; there are {known:?}");
@@ -160,6 +163,13 @@ fn main() -> Result<()> {
         }
     }
     findings.sort_by_key(|finding| finding.target[1..].parse::<u8>().ok());
+
+    let is_named = |name: &str| all || arguments.only.iter().any(|only| only == name);
+    let (factors, found) = recipes::measure(&trial, is_named);
+    print!("{factors}");
+    table.push_str(&factors);
+    findings.extend(found);
+
     let measured = format!("Measured: {}.\n", versions::of_gateway()?);
     print!("{measured}");
     table.push_str(&measured);

@@ -17,6 +17,9 @@ const LUA: &str = "load_module /usr/lib/nginx/modules/ndk_http_module.so;\n\
 /// What the upstream answers, about 300 bytes.
 const ANSWER: &str = r#"{"id":"ord_8F3KQ2","status":"accepted","currency":"EUR","amount":4999,"items":[{"sku":"A-1047","quantity":2,"price":1999},{"sku":"S-0001","quantity":1,"price":1001}],"customer":"cus_51XW","created":"2026-01-12T09:14:07Z","links":{"self":"/v1/orders/ord_8F3KQ2","cancel":"/v1/orders/ord_8F3KQ2/cancel"}}"#;
 
+/// Only the proxies are compared, so an upstream never closes their connections.
+const KEEP_CONNECTIONS: &str = "keepalive_requests 1000000000;\nkeepalive_timeout 1h;\n";
+
 /// How long the upstream takes for paths that begin with `/slow` and do not say `?seconds=`.
 const SLOW_SECONDS: &str = "0.05";
 
@@ -42,6 +45,28 @@ pub(crate) fn upstream_of(answer: &str, scratch: &Path) -> Result<Process> {
     upstream_with(&location, scratch)
 }
 
+/// The application behind the recipes: see `scripts/application.lua`. `key_set` has the keys that sign its users' tokens.
+pub(crate) fn application(key_set: &str, has_http2: bool, scratch: &Path) -> Result<Process> {
+    let address = free_address()?;
+    let file = scratch.join("application.lua");
+    fs::write(&file, include_str!("../../../scripts/application.lua"))?;
+    let protocol = if has_http2 { "http2" } else { "" };
+    let discovery =
+        format!(r#"{{"issuer":"http://{address}","jwks_uri":"http://{address}/keys"}}"#);
+    let server = format!(
+        "listen {address} {protocol} backlog=4096;\n\
+         default_type application/json;\n\
+         client_body_buffer_size 512k;\n\
+         location = /.well-known/openid-configuration {{ return 200 '{discovery}'; }}\n\
+         location = /keys {{ return 200 '{key_set}'; }}\n\
+         location = /me {{ return 200 '{{\"id\":\"$http_x_api_key\"}}'; }}\n\
+         location / {{ content_by_lua_file {file:?}; }}\n"
+    );
+    let http = format!("{KEEP_CONNECTIONS}init_by_lua_block {{ ORDER = '{ANSWER}' }}\n");
+    let setup = NginxSetup { workers: 1, modules: LUA, http: &http, server: &server };
+    start("application", address, setup, scratch)
+}
+
 fn upstream_with(location: &str, scratch: &Path) -> Result<Process> {
     let address = free_address()?;
     let varied = ANSWER.replacen("ord_8F3KQ2", "$request_id", 1);
@@ -54,12 +79,10 @@ fn upstream_with(location: &str, scratch: &Path) -> Result<Process> {
          location = /varied {{ return 200 '{varied}'; }}\n\
          location /slow {{ content_by_lua_block {{ ngx.sleep(tonumber(ngx.var.arg_seconds or {SLOW_SECONDS})) ngx.print('{ANSWER}') }} }}\n"
     );
-    // Only the proxies are compared, so the upstream never closes their connections.
-    let http = "keepalive_requests 1000000000;\nkeepalive_timeout 1h;\n";
     start(
         "upstream",
         address,
-        NginxSetup { workers: 1, modules: LUA, http, server: &server },
+        NginxSetup { workers: 1, modules: LUA, http: KEEP_CONNECTIONS, server: &server },
         scratch,
     )
 }

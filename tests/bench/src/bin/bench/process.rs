@@ -13,7 +13,7 @@ use oncegate_test_support::process::{self, Signal};
 use oncegate_test_support::usage::{cpu_of, proportional_bytes, status_bytes, tree};
 
 /// A gateway may have to compile a plugin in Python.
-const START_WITHIN: Duration = Duration::from_secs(90);
+pub(crate) const START_WITHIN: Duration = Duration::from_secs(90);
 const START_UNDER_VALGRIND_WITHIN: Duration = Duration::from_secs(600);
 pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(2);
 

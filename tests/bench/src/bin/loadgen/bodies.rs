@@ -47,6 +47,40 @@ pub(crate) fn form(bytes: usize) -> Vec<u8> {
     })
 }
 
+/// An order in Protocol Buffers, in a frame of gRPC-Web. Each line is a nested message, and a note takes the bytes
+/// that no line fills.
+pub(crate) fn grpc_web(bytes: usize) -> Vec<u8> {
+    const FRAME_HEAD_BYTES: usize = 5;
+    const NOTE_BYTES_MAX: usize = 100;
+    let message_bytes = bytes.saturating_sub(FRAME_HEAD_BYTES);
+    let mut message = short_field(1, b"PO-20931");
+    let mut line = 0;
+    while message.len() + NOTE_BYTES_MAX < message_bytes {
+        let sku = short_field(1, format!("A-{}", line * 7_919 % 9_973).as_bytes());
+        let name = short_field(2, PRODUCTS[line % PRODUCTS.len()].as_bytes());
+        let quantity = vec![3 << 3, 1 + (line % 12) as u8];
+        message.extend(short_field(2, &[sku, name, quantity].concat()));
+        line += 1;
+    }
+
+    let note_bytes = message_bytes.saturating_sub(message.len() + short_field(3, b"").len());
+    message.extend(short_field(3, &vec![b'x'; note_bytes]));
+    [&[0], &(message_bytes as u32).to_be_bytes()[..], &message].concat()
+}
+
+/// A field of Protocol Buffers with fewer than 128 bytes.
+fn short_field(number: u8, value: &[u8]) -> Vec<u8> {
+    [&[(number << 3) | 2, value.len() as u8], value].concat()
+}
+
+/// Text in Base64, as Pub/Sub sends the data of a message.
+pub(crate) fn base64(bytes: usize) -> Vec<u8> {
+    const TEXT: &[u8] = b"eyJyZWZlcmVuY2UiOiJQTy0yMDkzMSIsImN1cnJlbmN5IjoiRVVSIiwiZ2lmdCI6dHJ1ZX0K";
+    let mut text = TEXT.repeat(bytes.div_ceil(TEXT.len()));
+    text.truncate(bytes);
+    text
+}
+
 /// `item` gets a pseudo-random number. A last text takes the bytes that no item fills. A size below that of
 /// the frame gives spaces.
 fn filled(
@@ -79,7 +113,10 @@ mod tests {
     #[test]
     fn a_body_has_its_size_and_many_values() {
         for bytes in [1 << 10, 16 << 10, 256 << 10] {
-            assert_eq!([order, chat, form].map(|body| body(bytes).len()), [bytes; 3]);
+            assert_eq!(
+                [order, chat, form, grpc_web, base64].map(|body| body(bytes).len()),
+                [bytes; 5]
+            );
             for (body, list, each) in
                 [(order(bytes), "lines", 200), (chat(bytes), "messages", 1024)]
             {

@@ -2,7 +2,6 @@
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -14,9 +13,10 @@ use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::aws_lc_rs::kx_group::{SECP256R1, SECP384R1, X25519, X25519MLKEM768};
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
+use crate::Arguments;
 use crate::requests::Protocol;
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
@@ -38,12 +38,10 @@ pub(crate) struct Connector {
 }
 
 impl Connector {
-    pub(crate) fn new(
-        address: SocketAddr,
-        authority: Option<&Path>,
-        handshake: Option<Handshake>,
-    ) -> Result<Self> {
-        let Some(authority) = authority else { return Ok(Self { address, tls: None }) };
+    pub(crate) fn new(arguments: &Arguments) -> Result<Self> {
+        let Arguments { address, handshake, .. } = *arguments;
+        let Some(authority) = &arguments.authority else { return Ok(Self { address, tls: None }) };
+
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(authority)?)?;
         let mut provider = CryptoProvider::clone(&oncegate_test_support::tls::provider());
@@ -54,10 +52,17 @@ impl Connector {
             Some(Handshake::Classic) => provider.kx_groups = vec![X25519, SECP256R1, SECP384R1],
             None => {}
         }
-        let mut config = ClientConfig::builder_with_provider(Arc::new(provider))
+
+        let builder = ClientConfig::builder_with_provider(Arc::new(provider))
             .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
+            .with_root_certificates(roots);
+        let mut config = match arguments.certificate.as_ref().zip(arguments.private_key.as_ref()) {
+            Some((certificate, key)) => builder.with_client_auth_cert(
+                vec![CertificateDer::from_pem_file(certificate)?],
+                PrivateKeyDer::from_pem_file(key)?,
+            )?,
+            None => builder.with_no_client_auth(),
+        };
         if handshake.is_some() {
             config.resumption = Resumption::disabled();
         }

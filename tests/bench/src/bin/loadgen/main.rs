@@ -4,6 +4,8 @@
 //! So this program polls all sockets at once, patches the key into prepared bytes, and parses only
 //! the status and the end of a response.
 //!
+//! In the path, the headers and the envelope, `{id}` stands for the request's key, and `{caller}` for its caller.
+//!
 //! Without `--rate`, each connection sends as soon as it has its response. With it, requests are due
 //! at fixed times and latency counts from then, so that a stalled server cannot hide.
 
@@ -75,15 +77,24 @@ struct Arguments {
     /// What the body is.
     #[arg(long, value_enum, default_value_t = Body::Order)]
     body: Body,
-    /// Accepted for earlier scripts. Every body has many values.
-    #[arg(long = "many-values", hide = true)]
-    _many_values: bool,
+    /// The text around the body, which stands at `{body}`. It counts towards `--body-bytes`.
+    #[arg(long, default_value = "{body}")]
+    envelope: String,
+    /// A file with one value for `{caller}` on each line. All have the same length, and are used in turn.
+    #[arg(long)]
+    callers: Option<PathBuf>,
     /// What the server speaks.
     #[arg(long, value_enum, default_value_t = Protocol::Http)]
     speech: Protocol,
     /// Connect by TLS and trust this authority.
     #[arg(long)]
     authority: Option<PathBuf>,
+    /// Present this client certificate.
+    #[arg(long, requires_all = ["authority", "private_key"])]
+    certificate: Option<PathBuf>,
+    /// The key of the client certificate.
+    #[arg(long, requires = "certificate")]
+    private_key: Option<PathBuf>,
     /// Open a new connection for each request, as this kind of client.
     #[arg(long, value_enum, requires = "authority")]
     handshake: Option<Handshake>,
@@ -134,9 +145,8 @@ struct Generator {
 
 impl Generator {
     fn new(arguments: &Arguments) -> Result<Self> {
-        let dial =
-            Connector::new(arguments.address, arguments.authority.as_deref(), arguments.handshake)?;
-        let requests = Requests::new(arguments);
+        let dial = Connector::new(arguments)?;
+        let requests = Requests::new(arguments)?;
         let epoll = Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC)?;
         let mut connections = Vec::with_capacity(arguments.connections);
         for index in 0..arguments.connections {
