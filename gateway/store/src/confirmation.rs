@@ -15,7 +15,7 @@ use oncegate_core::{
 };
 
 use crate::TypedEvent;
-use crate::metadata::MemoKind;
+use crate::metadata::MetadataKind;
 
 /// Which writes the replicas must have before a call succeeds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,10 +37,10 @@ impl Confirm {
     /// For a successful change of a metadata value. `has_written` is false if the caller wanted to remove a value
     /// that did not exist.
     pub(crate) fn metadata(name: &str, has_written: bool) -> Self {
-        match MemoKind::of(name) {
-            MemoKind::Rebuilt => Self::Nothing,
-            MemoKind::OfRecords | MemoKind::OfStore if has_written => Self::Write,
-            MemoKind::OfRecords | MemoKind::OfStore => Self::EarlierWrites,
+        match MetadataKind::of(name) {
+            MetadataKind::Rebuilt => Self::Nothing,
+            MetadataKind::OfRecords | MetadataKind::OfStore if has_written => Self::Write,
+            MetadataKind::OfRecords | MetadataKind::OfStore => Self::EarlierWrites,
         }
     }
 }

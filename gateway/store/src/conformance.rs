@@ -21,7 +21,7 @@ use futures::future::{BoxFuture, join_all};
 use oncegate_core::*;
 
 pub use self::beside::*;
-use crate::{Certainty, LedgerPage, ScanFilter, Store, record};
+use crate::{Certainty, LedgerPage, ScanFilter, Store, list_all, record};
 
 /// A store under test.
 pub trait Subject: Send + Sync {
@@ -57,14 +57,14 @@ macro_rules! conformance {
             s13_only_an_unsettled_record_can_be_resolved,
             s14_unreadable_bytes_are_unknown_and_never_no_record,
             s15_identities_do_not_touch_each_other,
-            s16_peek_and_scan_show_and_change_nothing,
+            s16_peek_and_list_show_and_change_nothing,
             s17_fences_rise_also_after_a_release,
             s18_a_closed_store_refuses_without_effect,
             s19_a_caller_that_stops_waiting_harms_nobody,
             s20_an_expired_key_is_refused_for_as_long_as_was_said,
             s20_what_was_never_sent_is_not_remembered,
             s21_the_ledger_adds_up_page_by_page,
-            s22_a_memo_is_replaced_in_one_step_and_is_no_record,
+            s22_a_metadata_value_is_replaced_in_one_step_and_is_no_record,
             s23_a_message_reaches_the_subscribers_of_its_channel_in_order,
             s24_a_label_belongs_to_its_reservation,
             s24_a_label_lives_as_long_as_its_record,
@@ -182,7 +182,6 @@ macro_rules! unwrapped {
 }
 
 unwrapped! {
-    reserve: Reserve => ReserveVerdict,
     dispatch: Dispatch => DispatchVerdict,
     renew: Renew => RenewVerdict,
     reassert: Reassert => ReassertVerdict,
@@ -192,12 +191,16 @@ unwrapped! {
 }
 
 impl Unwrapped<'_> {
+    async fn reserve(&self, id: &Identity, event: Reserve) -> ReserveVerdict {
+        self.0.reserve(id, event, None).await.unwrap_or_else(|error| panic!("reserve: {error:?}"))
+    }
+
     async fn peek(&self, id: &Identity) -> Option<Record> {
         self.0.peek(id).await.unwrap_or_else(|error| panic!("peek: {error:?}"))
     }
 
-    async fn scan(&self, limit: usize, filter: ScanFilter) -> Vec<(Identity, Record)> {
-        self.0.scan(limit, filter).await.unwrap_or_else(|error| panic!("scan: {error:?}"))
+    async fn list(&self, limit: usize, filter: ScanFilter) -> Vec<(Identity, Record)> {
+        list_all(self.0, limit, filter).await.unwrap_or_else(|error| panic!("list: {error:?}"))
     }
 
     /// Reserves, and panics unless the verdict is `Proceed`.
@@ -601,7 +604,7 @@ async fn refuses_every_write(store: &Unwrapped<'_>, id: &Identity, claim: Claim,
     let fenced = Resolve { fence: Some(claim.fence), ..never.clone() };
     assert_eq!(store.resolve(id, fenced).await, unknown);
     assert_eq!(store.peek(id).await, Some(record::unreadable()));
-    let listed = store.scan(100, ScanFilter::Unknown).await;
+    let listed = store.list(100, ScanFilter::Unknown).await;
     assert!(listed.contains(&(*id, record::unreadable())), "{listed:?}");
     // An operator can still free the key.
     assert_eq!(store.resolve(id, never).await, ResolveVerdict::Resolved);
@@ -630,10 +633,10 @@ pub async fn s15_identities_do_not_touch_each_other(subject: &dyn Subject) {
 }
 
 /// S16.
-pub async fn s16_peek_and_scan_show_and_change_nothing(subject: &dyn Subject) {
+pub async fn s16_peek_and_list_show_and_change_nothing(subject: &dyn Subject) {
     let store = unwrapped(subject);
     assert_eq!(store.peek(&id(1)).await, None);
-    assert!(store.scan(10, ScanFilter::All).await.is_empty());
+    assert!(store.list(10, ScanFilter::All).await.is_empty());
     store.proceed(&id(1), reserve(1)).await;
     subject.pass(LEASE);
     store.proceed(&id(2), reserve(1)).await;
@@ -649,7 +652,7 @@ pub async fn s16_peek_and_scan_show_and_change_nothing(subject: &dyn Subject) {
             (ScanFilter::InFlight, vec![2, 3]),
             (ScanFilter::Unknown, vec![1, 5]),
         ] {
-            let mut found = store.scan(10, filter).await;
+            let mut found = store.list(10, filter).await;
             found.sort_by_key(|(id, _)| *id);
             let ids: Vec<u8> = found.iter().map(|(id, _)| id.0[0]).collect();
             assert_eq!(ids, expected, "{filter:?}");
@@ -658,10 +661,10 @@ pub async fn s16_peek_and_scan_show_and_change_nothing(subject: &dyn Subject) {
             }
         }
     }
-    assert_eq!(store.scan(2, ScanFilter::All).await.len(), 2);
-    assert!(store.scan(0, ScanFilter::All).await.is_empty());
+    assert_eq!(store.list(2, ScanFilter::All).await.len(), 2);
+    assert!(store.list(0, ScanFilter::All).await.is_empty());
     subject.pass(RETENTION + LEASE);
-    assert!(store.scan(10, ScanFilter::All).await.is_empty(), "expired");
+    assert!(store.list(10, ScanFilter::All).await.is_empty(), "expired");
 }
 
 /// S17.
@@ -684,10 +687,10 @@ pub async fn s18_a_closed_store_refuses_without_effect(subject: &dyn Subject) {
     assert!(store.health().ready, "{:?}", store.health());
     store.close().await;
     store.close().await;
-    let refused = store.reserve(&id(1), reserve(1)).await.expect_err("closed");
+    let refused = store.reserve(&id(1), reserve(1), None).await.expect_err("closed");
     assert_eq!(refused.certainty(), Certainty::NotApplied);
     assert!(store.peek(&id(1)).await.is_err());
-    assert!(store.scan(1, ScanFilter::All).await.is_err());
+    assert!(list_all(store, 1, ScanFilter::All).await.is_err());
     let health = store.health();
     assert!(!health.ready && health.problem.is_some(), "{health:?}");
 }
@@ -697,7 +700,7 @@ pub async fn s19_a_caller_that_stops_waiting_harms_nobody(subject: &dyn Subject)
     let store = unwrapped(subject);
     for n in 0..30 {
         let id = id(n);
-        let mut abandoned = subject.store().reserve(&id, reserve(1));
+        let mut abandoned = subject.store().reserve(&id, reserve(1), None);
         let first_poll = poll_fn(|context| Poll::Ready(abandoned.as_mut().poll(context))).await;
         drop(abandoned);
         // The abandoned call was applied fully or not at all.
@@ -766,7 +769,7 @@ pub async fn s20_an_expired_key_is_refused_for_as_long_as_was_said(subject: &dyn
         store.resolve(&id(1), resolve).await,
         ResolveVerdict::MovedOn(oncegate_core::StateName::Expired)
     );
-    let listed = subject.store().scan(10, ScanFilter::All).await.expect("a listing");
+    let listed = list_all(subject.store(), 10, ScanFilter::All).await.expect("a listing");
     assert!(listed.is_empty(), "{listed:?}");
     subject.pass(REFUSE_FOR - LEASE - TICK);
     let verdict = store.reserve(&id(1), reserve(2)).await;
@@ -817,24 +820,24 @@ pub async fn s21_the_ledger_adds_up_page_by_page(subject: &dyn Subject) {
     assert_eq!(store.noted(HOUR).await.expect("a page"), expected);
     assert_eq!(store.noted(HOUR + 1).await.expect("a page"), page(&[("pay/fresh", 1)]));
     // A ledger page is not listed as a record.
-    let listed = store.scan(10, ScanFilter::All).await.expect("a listing");
+    let listed = list_all(store, 10, ScanFilter::All).await.expect("a listing");
     assert!(listed.is_empty(), "{listed:?}");
 }
 
 /// S22.
-pub async fn s22_a_memo_is_replaced_in_one_step_and_is_no_record(subject: &dyn Subject) {
+pub async fn s22_a_metadata_value_is_replaced_in_one_step_and_is_no_record(subject: &dyn Subject) {
     let store = subject.store();
-    assert_eq!(store.memo("rules").await.expect("looked"), None);
+    assert_eq!(store.metadata("rules").await.expect("looked"), None);
     let texts: Vec<Vec<u8>> = (0..10u8).map(|number| vec![number, 0, 0xff]).collect();
-    let puts = texts.iter().map(|text| store.put_memo("rules", text.clone(), RETENTION));
+    let puts = texts.iter().map(|text| store.put_metadata("rules", text.clone(), RETENTION));
     let replaced = join_all(puts).await.into_iter().map(|put| put.expect("put"));
     let mut values: Vec<Vec<u8>> = replaced.flatten().collect();
     // Each value is returned exactly once: by the call that replaced it, or by this read.
-    values.extend(store.memo("rules").await.expect("looked"));
+    values.extend(store.metadata("rules").await.expect("looked"));
     values.sort();
     assert_eq!(values, texts);
-    assert_eq!(store.memo("register").await.expect("looked"), None);
-    let listed = store.scan(10, ScanFilter::All).await.expect("a listing");
+    assert_eq!(store.metadata("register").await.expect("looked"), None);
+    let listed = list_all(store, 10, ScanFilter::All).await.expect("a listing");
     assert!(listed.is_empty(), "{listed:?}");
 }
 

@@ -75,7 +75,7 @@ use oncegate_core::{
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{oneshot, watch};
 
-pub use self::backup::{BACKUP_MEMO, Backup};
+pub use self::backup::{BACKUP_METADATA, Backup};
 use self::batch::Edit;
 use self::disk::{Disk, OpenedDisk, SharedDisk, Sizes};
 pub use self::disk_space::DiskSpace;
@@ -86,7 +86,7 @@ use crate::clock::MonotonicClock;
 use crate::label::{self, Erase};
 use crate::listing::Bounds;
 use crate::record::StoredRecord;
-use crate::warning::{StoreWarning, texts};
+use crate::warning::StoreWarning;
 use crate::{
     Certainty, Clock, Error, ErrorKind, Health, Heartbeat, Label, LedgerPage, Listing, ScanFilter,
     Store, StoreFuture, Subscription, TypedEvent, Watch, event_methods,
@@ -296,17 +296,16 @@ impl EmbeddedStore {
     }
 }
 
-#[deny(clippy::missing_trait_methods)]
 impl Store for EmbeddedStore {
     event_methods!();
 
-    fn reserve_labelled<'a>(
+    fn reserve<'a>(
         &'a self,
         id: &'a Identity,
         event: Reserve,
-        label: Label,
+        label: Option<Label>,
     ) -> StoreFuture<'a, ReserveVerdict> {
-        let label = label.encode(event.owner);
+        let label = label.unwrap_or_default().encode(event.owner);
         Box::pin(self.handle_labelled(id, event, label))
     }
 
@@ -335,17 +334,6 @@ impl Store for EmbeddedStore {
             let found = disk.get(&id)?.map(|entry| entry.stored);
             Ok(found.and_then(|stored| stored.as_of(now)).map(StoredRecord::into_record))
         }))
-    }
-
-    fn scan<'a>(
-        &'a self,
-        limit: usize,
-        filter: ScanFilter,
-    ) -> StoreFuture<'a, Vec<(Identity, Record)>> {
-        let list_all = move |disk: &Disk, now: Timestamp| {
-            disk.list(None, Bounds::whole(limit), filter, now).map(|listed| listed.records)
-        };
-        Box::pin(self.read(list_all))
     }
 
     fn list<'a>(
@@ -381,12 +369,12 @@ impl Store for EmbeddedStore {
         Box::pin(self.read(move |disk, _| disk.page(hour)))
     }
 
-    fn memo<'a>(&'a self, name: &'a str) -> StoreFuture<'a, Option<Vec<u8>>> {
+    fn metadata<'a>(&'a self, name: &'a str) -> StoreFuture<'a, Option<Vec<u8>>> {
         let name = name.to_owned();
         Box::pin(self.read(move |disk, now| disk.metadata(&name, now)))
     }
 
-    fn put_memo<'a>(
+    fn put_metadata<'a>(
         &'a self,
         name: &'a str,
         text: Vec<u8>,
@@ -396,7 +384,7 @@ impl Store for EmbeddedStore {
         Box::pin(self.call_untimed(move |reply| Message::PutMetadata { name, text, ttl, reply }))
     }
 
-    fn swap_memo<'a>(
+    fn swap_metadata<'a>(
         &'a self,
         name: &'a str,
         expected: Option<Vec<u8>>,
@@ -413,7 +401,7 @@ impl Store for EmbeddedStore {
     }
 
     /// This store checks its own files before each batch, so it keeps no heartbeats.
-    fn sign<'a>(&'a self, _gateway: &'a str, _number: u64) -> StoreFuture<'a, Vec<Heartbeat>> {
+    fn heartbeat<'a>(&'a self, _gateway: &'a str, _number: u64) -> StoreFuture<'a, Vec<Heartbeat>> {
         Box::pin(std::future::ready(Ok(Vec::new())))
     }
 
@@ -428,7 +416,7 @@ impl Store for EmbeddedStore {
                 self.path.display(),
                 self.timeout
             )),
-            Status::Open => Health { warnings: texts(&self.warnings), ..Health::good() },
+            Status::Open => Health { warnings: self.warnings.clone(), ..Health::good() },
             Status::Full(why) => Health::bad(why.clone()),
             Status::Broken(why) => Health::bad(format!(
                 "the store at {} takes no more writes: {why}. Free space or repair the disk, then start \
@@ -447,10 +435,6 @@ impl Store for EmbeddedStore {
             )),
             Status::Closed => Health::bad("the store is closed"),
         }
-    }
-
-    fn warnings(&self) -> Vec<StoreWarning> {
-        if self.health().ready { self.warnings.clone() } else { Vec::new() }
     }
 
     /// Serves the queued calls, then closes the files.
@@ -486,7 +470,7 @@ mod tests {
         let store = EmbeddedStore::open(dir.path(), EmbeddedOptions::default()).await;
         let store = store.expect("a store");
         let id = Identity([1; 32]);
-        store.reserve(&id, reserve()).await.expect("it works");
+        store.reserve(&id, reserve(), None).await.expect("it works");
         // Holding the clock blocks the writer, so that a call is queued behind the panic.
         let clock = store.clock.clone();
         let (sent, died);
@@ -504,7 +488,7 @@ mod tests {
         }
         assert!(sent.is_err() && died);
         assert_eq!(store.writer_gone().certainty(), Certainty::MaybeApplied);
-        let later = store.reserve(&id, reserve()).await.expect_err("nobody is there");
+        let later = store.reserve(&id, reserve(), None).await.expect_err("nobody is there");
         assert_eq!(
             (later.kind(), later.certainty()),
             (ErrorKind::Unavailable, Certainty::NotApplied)
@@ -514,7 +498,8 @@ mod tests {
         // `close` must not wait for a writer that is gone.
         store.close().await;
         let store = EmbeddedStore::open(dir.path(), EmbeddedOptions::default()).await;
-        let verdict = store.expect("it is there").reserve(&id, reserve()).await.expect("a verdict");
+        let verdict =
+            store.expect("it is there").reserve(&id, reserve(), None).await.expect("a verdict");
         assert!(
             matches!(verdict, ReserveVerdict::Proceed { .. }),
             "the same owner again: {verdict:?}"
@@ -551,7 +536,7 @@ mod tests {
         is_held.recv_timeout(LONG).expect("held");
         assert!(store.health().ready, "nothing was asked yet");
         let id = Identity([1; 32]);
-        let late = store.reserve(&id, reserve()).await.expect_err("it hangs");
+        let late = store.reserve(&id, reserve(), None).await.expect_err("it hangs");
         assert_eq!(late.kind(), ErrorKind::TimedOut);
         let hangs = async {
             loop {
@@ -567,7 +552,7 @@ mod tests {
         holder.join().expect("ended");
         // The call that timed out is served first.
         let verdict = loop {
-            match store.reserve(&id, reserve()).await {
+            match store.reserve(&id, reserve(), None).await {
                 Ok(verdict) => break verdict,
                 Err(error) => assert_eq!(error.kind(), ErrorKind::TimedOut, "{error:?}"),
             }

@@ -54,7 +54,7 @@ typed_events! {
 /// Calls the store method that matches `event`.
 pub async fn apply(store: &dyn Store, id: &Identity, event: Event) -> Result<Verdict, Error> {
     Ok(match event {
-        Event::Reserve(event) => Verdict::Reserve(store.reserve(id, event).await?),
+        Event::Reserve(event) => Verdict::Reserve(store.reserve(id, event, None).await?),
         Event::Dispatch(event) => Verdict::Dispatch(store.dispatch(id, event).await?),
         Event::Renew(event) => Verdict::Renew(store.renew(id, event).await?),
         Event::Reassert(event) => Verdict::Reassert(store.reassert(id, event).await?),

@@ -32,7 +32,7 @@ pub enum Fault {
 pub struct FaultPlan(Arc<Mutex<VecDeque<Fault>>>);
 
 impl FaultPlan {
-    /// One fault for each event call. Other calls, such as `peek` and `scan`, never get a fault.
+    /// One fault for each event call. Other calls, such as `peek` and `list`, never get a fault.
     pub fn of(faults: impl IntoIterator<Item = Fault>) -> Self {
         let plan = Self::default();
         plan.then(faults);
@@ -90,23 +90,20 @@ fn lost(message: &str) -> Error {
     Error::new(ErrorKind::TimedOut, Certainty::MaybeApplied, message)
 }
 
-#[deny(clippy::missing_trait_methods)]
 impl Store for FaultyStore {
     event_methods!();
 
-    fn reserve_labelled<'a>(
+    fn reserve<'a>(
         &'a self,
         id: &'a Identity,
         event: Reserve,
-        label: Label,
+        label: Option<Label>,
     ) -> StoreFuture<'a, ReserveVerdict> {
-        Box::pin(
-            self.with_fault(async move { self.inner.reserve_labelled(id, event, label).await }),
-        )
+        Box::pin(self.with_fault(async move { self.inner.reserve(id, event, label).await }))
     }
 
     forward! { self, &*self.inner =>
-        label, erase, peek, scan, list, watch, publish, subscribe, note, noted, memo, put_memo,
-        swap_memo, sign, reconnects, health, close,
+        label, erase, peek, list, watch, publish, subscribe, note, noted, metadata, put_metadata,
+        swap_metadata, heartbeat, reconnects, health, close,
     }
 }

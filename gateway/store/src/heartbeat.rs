@@ -8,7 +8,7 @@ use std::time::Duration;
 /// How long a heartbeat is kept.
 pub const HEARTBEAT_TTL: Duration = Duration::from_secs(60 * 60);
 
-/// A gateway's previous heartbeat in one shard of a store. See [`crate::Store::sign`].
+/// A gateway's previous heartbeat in one shard of a store. See [`crate::Store::heartbeat`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Heartbeat {
     /// The number that the gateway wrote last.

@@ -19,7 +19,7 @@ use crate::record::StoredRecord;
 pub const LABEL_BYTES_MAX: usize = 16 << 10;
 
 /// Two values that a store keeps beside a record, without reading them. See
-/// [`Store::reserve_labelled`](crate::Store::reserve_labelled). Two empty values are no label.
+/// [`Store::reserve`](crate::Store::reserve). Two empty values are no label.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Label {
     /// Kept until the record is completed with an answer, is removed, or expires.

@@ -40,7 +40,7 @@
 //! - **S14** Bytes that cannot be read, or that a newer version wrote, are *unknown* and never "no
 //!   record". See [`record`] for the verdict of each call.
 //! - **S15** Identities are independent of each other.
-//! - **S16** `peek` and `scan` see what a reservation would see, and change nothing.
+//! - **S16** `peek` and `list` see what a reservation would see, and change nothing.
 //! - **S17** Fences rise, even after a release.
 //! - **S18** After `close`, every call fails as not applied. Closing twice is allowed.
 //! - **S19** A cancelled call is applied fully or not at all, and affects no other call.
@@ -98,16 +98,16 @@ use oncegate_core::{
 };
 
 pub use crate::clock::Clock;
-pub use crate::embedded::{BACKUP_MEMO, Backup, DiskSpace, EmbeddedOptions, EmbeddedStore};
+pub use crate::embedded::{BACKUP_METADATA, Backup, DiskSpace, EmbeddedOptions, EmbeddedStore};
 pub use crate::error::{Certainty, Error, ErrorKind};
 pub use crate::event::{TypedEvent, apply};
 pub use crate::faulty::{Fault, FaultPlan, FaultyStore};
 pub use crate::heartbeat::{HEARTBEAT_TTL, Heartbeat};
 pub use crate::label::{LABEL_BYTES_MAX, Label};
 pub use crate::ledger::{LEDGER_HOURS, LedgerPage};
-pub use crate::listing::Listing;
+pub use crate::listing::{Listing, list_all};
 pub use crate::memory::MemoryStore;
-pub use crate::metadata::{MemoKind, names as metadata_names};
+pub use crate::metadata::{MetadataKind, names as metadata_names};
 pub use crate::postgres::{PostgresConfig, PostgresStore, TableCreation};
 pub use crate::raw::{Extent, RawRecord, RawStore};
 pub use crate::redis::{
@@ -126,52 +126,36 @@ pub type StoreFuture<'a, V> = BoxFuture<'a, Result<V, Error>>;
 
 /// A store for reservations. The clauses S1… are in the [crate documentation](crate).
 ///
-/// The methods with a default are optional features. **A wrapper must forward all of them**, or the
-/// default silently replaces the inner store's feature. Put
-/// `#[deny(clippy::missing_trait_methods)]` on every `impl Store`, as this crate does, so that
-/// Clippy reports a missing method.
+/// No method has a default, so a wrapper cannot leave one out. [`forward!`] delegates those that it does not change.
 pub trait Store: Send + Sync + 'static {
-    /// Requests the right to execute.
-    fn reserve<'a>(&'a self, id: &'a Identity, event: Reserve) -> StoreFuture<'a, ReserveVerdict>;
-
-    /// As [`Store::reserve`]. If the verdict is `Proceed`, the label is written in the same atomic
-    /// step, and replaces that of an earlier reservation. The default discards it.
-    fn reserve_labelled<'a>(
+    /// Requests the right to execute. If the verdict is `Proceed`, the label is written in the same
+    /// atomic step, and replaces that of an earlier reservation.
+    fn reserve<'a>(
         &'a self,
         id: &'a Identity,
         event: Reserve,
-        _label: Label,
-    ) -> StoreFuture<'a, ReserveVerdict> {
-        self.reserve(id, event)
-    }
+        label: Option<Label>,
+    ) -> StoreFuture<'a, ReserveVerdict>;
 
     /// The label of this owner's reservation, and never that of another owner.
     ///
     /// A label expires with its record, also after a renewal or an ending. See [`Label`] for when its
     /// parts are removed earlier.
-    fn label<'a>(
-        &'a self,
-        _id: &'a Identity,
-        _owner: OwnerToken,
-    ) -> StoreFuture<'a, Option<Label>> {
-        Box::pin(std::future::ready(Ok(None)))
-    }
+    fn label<'a>(&'a self, id: &'a Identity, owner: OwnerToken) -> StoreFuture<'a, Option<Label>>;
 
     /// Removes the answer and the label's secret from the record with this fence, unless it is running.
     /// Returns whether there was something to remove.
     ///
     /// A completed record becomes a tombstone with the reason `ToldNotTo` and the status `status`; the
     /// store cannot read that of a sealed answer. `digests` become its label. An unknown record stays
-    /// unknown. All times stay as they are. The default fails as refused.
+    /// unknown. All times stay as they are.
     fn erase<'a>(
         &'a self,
-        _id: &'a Identity,
-        _fence: Fence,
-        _status: u16,
-        _digests: Vec<u8>,
-    ) -> StoreFuture<'a, bool> {
-        Box::pin(std::future::ready(Err(unsupported("erase a response"))))
-    }
+        id: &'a Identity,
+        fence: Fence,
+        status: u16,
+        digests: Vec<u8>,
+    ) -> StoreFuture<'a, bool>;
 
     /// Marks a reservation as sent, before the first byte is written (two-phase routes).
     fn dispatch<'a>(
@@ -202,129 +186,88 @@ pub trait Store: Send + Sync + 'static {
     /// Reads the live record. An unreadable one is returned as [`record::unreadable`].
     fn peek<'a>(&'a self, id: &'a Identity) -> StoreFuture<'a, Option<Record>>;
 
-    /// Up to `limit` live records that match the filter, in no particular order. It may read every
-    /// record, so use it for operators and not for requests.
-    fn scan<'a>(
-        &'a self,
-        limit: usize,
-        filter: ScanFilter,
-    ) -> StoreFuture<'a, Vec<(Identity, Record)>>;
-
-    /// One part of a [`Store::scan`], which continues from the cursor [`Listing::next`] of an
-    /// earlier part.
+    /// Up to `limit` live records that match the filter, in no particular order. This is one part
+    /// of a listing, which continues from the cursor [`Listing::next`] of an earlier part. It may
+    /// read every record, so use it for operators and not for requests.
     ///
     /// A part ends after `limit` records or some seconds. A record that exists throughout the
-    /// listing is included; one that is added or removed meanwhile may be missing. The default
-    /// returns a single part.
+    /// listing is included; one that is added or removed meanwhile may be missing.
     fn list<'a>(
         &'a self,
-        _from: Option<&'a str>,
+        from: Option<&'a str>,
         limit: usize,
         filter: ScanFilter,
-    ) -> StoreFuture<'a, Listing> {
-        Box::pin(
-            async move { Ok(Listing { records: self.scan(limit, filter).await?, next: None }) },
-        )
-    }
+    ) -> StoreFuture<'a, Listing>;
 
     /// Subscribes to the endings and releases of this identity, by any gateway.
     ///
-    /// Earlier changes are not reported, so read the record again after this returns. The default
-    /// never reports anything, which is right for a store with one process.
-    fn watch<'a>(&'a self, _id: &'a Identity) -> StoreFuture<'a, Watch> {
-        Box::pin(std::future::ready(Ok(Watch::quiet())))
-    }
+    /// Earlier changes are not reported, so read the record again after this returns. A store with
+    /// one process never reports anything.
+    fn watch<'a>(&'a self, id: &'a Identity) -> StoreFuture<'a, Watch>;
 
     /// Sends a message to the subscriptions to `channel` at all gateways, including this one.
     ///
     /// A message may be lost, and is never stored. Await each call before the next to keep their
-    /// order. A failure does not affect [`Store::health`]. The default discards the message.
-    fn publish<'a>(&'a self, _channel: &'a str, _message: Vec<u8>) -> StoreFuture<'a, ()> {
-        Box::pin(std::future::ready(Ok(())))
-    }
+    /// order. A failure does not affect [`Store::health`]. A store without channels has no
+    /// subscriptions, so its messages reach nobody.
+    fn publish<'a>(&'a self, channel: &'a str, message: Vec<u8>) -> StoreFuture<'a, ()>;
 
     /// Subscribes to the messages that are published on `channel` from now on.
     ///
     /// A subscription outlasts outages, and can begin during one; only their messages are lost. The
-    /// call fails if the store is closed or denies it. The default returns `None`, which is right
-    /// for a store with one process.
-    fn subscribe<'a>(&'a self, _channel: &'a str) -> StoreFuture<'a, Option<Subscription>> {
-        Box::pin(std::future::ready(Ok(None)))
-    }
+    /// call fails if the store is closed or denies it. A store without channels returns `None`.
+    fn subscribe<'a>(&'a self, channel: &'a str) -> StoreFuture<'a, Option<Subscription>>;
 
     /// Adds statistics to the ledger page of an hour, counted from 1970. Pages are kept for
-    /// [`LEDGER_HOURS`]. The default discards them.
-    fn note<'a>(&'a self, _hour: u64, _added: LedgerPage) -> StoreFuture<'a, ()> {
-        Box::pin(std::future::ready(Ok(())))
-    }
+    /// [`LEDGER_HOURS`].
+    fn note<'a>(&'a self, hour: u64, added: LedgerPage) -> StoreFuture<'a, ()>;
 
     /// Reads the statistics of an hour. The page is empty if nothing was added.
-    fn noted<'a>(&'a self, _hour: u64) -> StoreFuture<'a, LedgerPage> {
-        Box::pin(std::future::ready(Ok(LedgerPage::new())))
-    }
+    fn noted<'a>(&'a self, hour: u64) -> StoreFuture<'a, LedgerPage>;
 
-    /// Reads the metadata value with this name. The default has none.
-    fn memo<'a>(&'a self, _name: &'a str) -> StoreFuture<'a, Option<Vec<u8>>> {
-        Box::pin(std::future::ready(Ok(None)))
-    }
+    /// Reads the metadata value with this name.
+    fn metadata<'a>(&'a self, name: &'a str) -> StoreFuture<'a, Option<Vec<u8>>>;
 
     /// Atomically replaces a metadata value, and returns the old one. The new value expires after
-    /// the given time. The default discards it.
-    fn put_memo<'a>(
+    /// the given time.
+    fn put_metadata<'a>(
         &'a self,
-        _name: &'a str,
-        _text: Vec<u8>,
-        _ttl: Duration,
-    ) -> StoreFuture<'a, Option<Vec<u8>>> {
-        Box::pin(std::future::ready(Ok(None)))
-    }
+        name: &'a str,
+        text: Vec<u8>,
+        ttl: Duration,
+    ) -> StoreFuture<'a, Option<Vec<u8>>>;
 
     /// Atomically replaces a metadata value if it equals `expected`, and returns whether it did. `None`
-    /// stands for no value. The new value expires after `ttl`. The default fails as refused.
+    /// stands for no value. The new value expires after `ttl`.
     ///
     /// This also works while a full store refuses new reservations.
-    fn swap_memo<'a>(
+    fn swap_metadata<'a>(
         &'a self,
-        _name: &'a str,
-        _expected: Option<Vec<u8>>,
-        _new: Option<Vec<u8>>,
-        _ttl: Duration,
-    ) -> StoreFuture<'a, bool> {
-        Box::pin(std::future::ready(Err(unsupported("compare and set metadata"))))
-    }
+        name: &'a str,
+        expected: Option<Vec<u8>>,
+        new: Option<Vec<u8>>,
+        ttl: Duration,
+    ) -> StoreFuture<'a, bool>;
 
     /// Writes this gateway's heartbeat number to each shard of the store, and returns the numbers
     /// that it replaced. A heartbeat expires after [`HEARTBEAT_TTL`].
     ///
-    /// A shard is a part that can lose its data while gateways use it. The default has no shards.
+    /// A shard is a part that can lose its data while gateways use it.
     /// In a cluster there is one for each primary; a shard that is new at its position in the
     /// result returns `number` itself.
-    fn sign<'a>(&'a self, _gateway: &'a str, _number: u64) -> StoreFuture<'a, Vec<Heartbeat>> {
-        Box::pin(std::future::ready(Ok(Vec::new())))
-    }
+    fn heartbeat<'a>(&'a self, gateway: &'a str, number: u64) -> StoreFuture<'a, Vec<Heartbeat>>;
 
     /// How often the store has had to reconnect.
-    fn reconnects(&self) -> u64 {
-        0
-    }
+    fn reconnects(&self) -> u64;
 
     /// The store's health. It does no I/O, so every readiness probe can call it.
     fn health(&self) -> Health;
-
-    /// The warnings of [`Store::health`], each with its kind.
-    fn warnings(&self) -> Vec<warning::StoreWarning> {
-        warning::risks(self.health().warnings)
-    }
 
     /// Closes files and connections. Acknowledged writes stay; running calls may fail.
     fn close<'a>(&'a self) -> BoxFuture<'a, ()>;
 }
 
-fn unsupported(action: &str) -> Error {
-    Error::new(ErrorKind::Refused, Certainty::NotApplied, format!("this store cannot {action}"))
-}
-
-/// Which records a [`Store::scan`] returns.
+/// Which records a [`Store::list`] returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ScanFilter {
     /// Records that are claimed, or dispatched with a valid lease.
@@ -369,7 +312,7 @@ pub struct Health {
     /// Why the store is not ready.
     pub problem: Option<String>,
     /// Risks that do not stop the store, such as data loss at a restart.
-    pub warnings: Vec<String>,
+    pub warnings: Vec<StoreWarning>,
 }
 
 impl Health {

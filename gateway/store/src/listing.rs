@@ -1,8 +1,11 @@
 //! Paginated listings, for stores that are too large to scan in one call.
 
+use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use oncegate_core::{Identity, Record};
+
+use crate::{Error, ScanFilter, Store};
 
 /// How long a store searches before it returns a part. The operators' tools time out after 30 s.
 pub(crate) const PART_TIMEOUT: Duration = Duration::from_secs(5);
@@ -16,27 +19,42 @@ pub struct Listing {
     pub next: Option<String>,
 }
 
+/// Up to `limit` records that match the filter, from as many parts as that takes.
+pub async fn list_all(
+    store: &dyn Store,
+    limit: usize,
+    filter: ScanFilter,
+) -> Result<Vec<(Identity, Record)>, Error> {
+    let mut records = Vec::new();
+    // Two parts may have the same record.
+    let mut known = HashSet::new();
+    let mut from = None;
+    loop {
+        let part = store.list(from.as_deref(), limit - records.len(), filter).await?;
+        records.extend(part.records.into_iter().filter(|(id, _)| known.insert(*id)));
+        from = part.next;
+        if from.is_none() || records.len() >= limit {
+            return Ok(records);
+        }
+    }
+}
+
 /// The limits of one part.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bounds {
     /// The most records to return.
     pub(crate) limit: usize,
     /// When to stop searching. At least one step is always done.
-    pub(crate) until: Option<Instant>,
+    pub(crate) until: Instant,
 }
 
 impl Bounds {
     /// Limits for one part of a paginated listing.
     pub(crate) fn part(limit: usize) -> Self {
-        Self { limit, until: Some(Instant::now() + PART_TIMEOUT) }
-    }
-
-    /// No time limit.
-    pub(crate) fn whole(limit: usize) -> Self {
-        Self { limit, until: None }
+        Self { limit, until: Instant::now() + PART_TIMEOUT }
     }
 
     pub(crate) fn is_late(self) -> bool {
-        self.until.is_some_and(|until| Instant::now() >= until)
+        Instant::now() >= self.until
     }
 }

@@ -2,7 +2,7 @@
 //! `event_methods!` sends all events to one generic method. Both get each method's signature from `signature!`.
 
 /// Implements the named methods of `Store` by calling the same method of another store:
-/// `forward!(self, &*self.inner => peek, health)`. `health` includes `warnings`.
+/// `forward!(self, &*self.inner => peek, health)`.
 #[macro_export]
 macro_rules! forward {
     ($this:ident, $inner:expr => $($name:ident),+ $(,)?) => {
@@ -17,10 +17,6 @@ macro_rules! forward {
     (@ $this:ident, $inner:expr, health) => {
         fn health(&$this) -> $crate::Health {
             $crate::Store::health($inner)
-        }
-
-        fn warnings(&$this) -> Vec<$crate::StoreWarning> {
-            $crate::Store::warnings($inner)
         }
     };
     (@ $this:ident, $inner:expr, close) => {
@@ -39,12 +35,12 @@ macro_rules! forward {
     };
 }
 
-/// Implements the seven event methods of `Store` for a type that has `async fn handle<E:
-/// TypedEvent>(&self, id: &Identity, event: E) -> Result<E::Verdict, Error>`.
+/// Implements the event methods of `Store`, except `reserve`, for a type that has
+/// `async fn handle<E: TypedEvent>(&self, id: &Identity, event: E) -> Result<E::Verdict, Error>`.
 #[macro_export]
 macro_rules! event_methods {
     () => {
-        $crate::event_methods!(reserve, dispatch, renew, reassert, finish, release, resolve);
+        $crate::event_methods!(dispatch, renew, reassert, finish, release, resolve);
     };
     ($($name:ident),+) => {
         $($crate::signature!($name => $crate::event_methods,);)+
@@ -73,7 +69,10 @@ macro_rules! signature {
     ([$name:ident $define:path, $($own:tt)*] $($signature:tt)+) => {
         $define!($($own)* $name $($signature)+);
     };
-    (reserve $to:tt) => { $crate::signature!($to Reserve => ReserveVerdict); };
+    (reserve $to:tt) => {
+        $crate::signature!($to (id: &'a oncegate_core::Identity, event: oncegate_core::Reserve,
+            label: Option<$crate::Label>) -> oncegate_core::ReserveVerdict);
+    };
     (dispatch $to:tt) => { $crate::signature!($to Dispatch => DispatchVerdict); };
     (renew $to:tt) => { $crate::signature!($to Renew => RenewVerdict); };
     (reassert $to:tt) => { $crate::signature!($to Reassert => ReassertVerdict); };
@@ -91,10 +90,6 @@ macro_rules! signature {
     (peek $to:tt) => {
         $crate::signature!($to (id: &'a oncegate_core::Identity) -> Option<oncegate_core::Record>);
     };
-    (scan $to:tt) => {
-        $crate::signature!($to (limit: usize, filter: $crate::ScanFilter)
-            -> Vec<(oncegate_core::Identity, oncegate_core::Record)>);
-    };
     (list $to:tt) => {
         $crate::signature!($to (from: Option<&'a str>, limit: usize, filter: $crate::ScanFilter)
             -> $crate::Listing);
@@ -108,16 +103,16 @@ macro_rules! signature {
     };
     (note $to:tt) => { $crate::signature!($to (hour: u64, added: $crate::LedgerPage) -> ()); };
     (noted $to:tt) => { $crate::signature!($to (hour: u64) -> $crate::LedgerPage); };
-    (memo $to:tt) => { $crate::signature!($to (name: &'a str) -> Option<Vec<u8>>); };
-    (put_memo $to:tt) => {
+    (metadata $to:tt) => { $crate::signature!($to (name: &'a str) -> Option<Vec<u8>>); };
+    (put_metadata $to:tt) => {
         $crate::signature!($to (name: &'a str, text: Vec<u8>, ttl: std::time::Duration)
             -> Option<Vec<u8>>);
     };
-    (swap_memo $to:tt) => {
+    (swap_metadata $to:tt) => {
         $crate::signature!($to (name: &'a str, expected: Option<Vec<u8>>, new: Option<Vec<u8>>,
             ttl: std::time::Duration) -> bool);
     };
-    (sign $to:tt) => {
+    (heartbeat $to:tt) => {
         $crate::signature!($to (gateway: &'a str, number: u64) -> Vec<$crate::Heartbeat>);
     };
 }

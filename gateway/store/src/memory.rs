@@ -16,7 +16,6 @@ use crate::clock::MonotonicClock;
 use crate::label::{self, Erase};
 use crate::record::{StoredRecord, decode, step};
 use crate::subscription::Queue;
-use crate::warning::StoreWarning;
 use crate::{
     Clock, Error, Health, Heartbeat, Label, LedgerPage, Listing, ScanFilter, Store, StoreFuture,
     Subscription, TypedEvent, Watch, event_methods, ledger,
@@ -33,7 +32,7 @@ struct Inner {
     labels: HashMap<Identity, Vec<u8>>,
     ledger: HashMap<u64, LedgerPage>,
     /// Metadata. It never expires, because this store is short-lived.
-    memos: HashMap<String, Vec<u8>>,
+    metadata: HashMap<String, Vec<u8>>,
     channels: HashMap<String, Vec<Queue>>,
     closed: bool,
 }
@@ -70,9 +69,9 @@ impl MemoryStore {
         let records = HashMap::new();
         let labels = HashMap::new();
         let ledger = HashMap::new();
-        let memos = HashMap::new();
+        let metadata = HashMap::new();
         let channels = HashMap::new();
-        let inner = Inner { clock, records, labels, ledger, memos, channels, closed: false };
+        let inner = Inner { clock, records, labels, ledger, metadata, channels, closed: false };
         Self { inner: Mutex::new(inner) }
     }
 
@@ -105,21 +104,20 @@ impl MemoryStore {
     }
 }
 
-#[deny(clippy::missing_trait_methods)]
 impl Store for MemoryStore {
     event_methods!();
 
-    fn reserve_labelled<'a>(
+    fn reserve<'a>(
         &'a self,
         id: &'a Identity,
         event: Reserve,
-        label: Label,
+        label: Option<Label>,
     ) -> StoreFuture<'a, ReserveVerdict> {
         Box::pin(async move {
             let mut inner = self.open()?;
             let owner = event.owner;
             let verdict = inner.apply(id, event);
-            if matches!(verdict, ReserveVerdict::Proceed { .. }) {
+            if let (ReserveVerdict::Proceed { .. }, Some(label)) = (&verdict, label) {
                 inner.labels.insert(*id, label.encode(owner));
             }
             Ok(verdict)
@@ -160,14 +158,6 @@ impl Store for MemoryStore {
             let live = inner.records.get(id).and_then(|stored| stored.as_of(now));
             Ok(live.map(StoredRecord::into_record))
         })
-    }
-
-    fn scan<'a>(
-        &'a self,
-        limit: usize,
-        filter: ScanFilter,
-    ) -> StoreFuture<'a, Vec<(Identity, Record)>> {
-        Box::pin(async move { self.matching(limit, filter) })
     }
 
     /// Returns a single part, without a cursor.
@@ -212,20 +202,20 @@ impl Store for MemoryStore {
         Box::pin(async move { Ok(self.open()?.ledger.get(&hour).cloned().unwrap_or_default()) })
     }
 
-    fn memo<'a>(&'a self, name: &'a str) -> StoreFuture<'a, Option<Vec<u8>>> {
-        Box::pin(async move { Ok(self.open()?.memos.get(name).cloned()) })
+    fn metadata<'a>(&'a self, name: &'a str) -> StoreFuture<'a, Option<Vec<u8>>> {
+        Box::pin(async move { Ok(self.open()?.metadata.get(name).cloned()) })
     }
 
-    fn put_memo<'a>(
+    fn put_metadata<'a>(
         &'a self,
         name: &'a str,
         text: Vec<u8>,
         _ttl: Duration,
     ) -> StoreFuture<'a, Option<Vec<u8>>> {
-        Box::pin(async move { Ok(self.open()?.memos.insert(name.to_owned(), text)) })
+        Box::pin(async move { Ok(self.open()?.metadata.insert(name.to_owned(), text)) })
     }
 
-    fn swap_memo<'a>(
+    fn swap_metadata<'a>(
         &'a self,
         name: &'a str,
         expected: Option<Vec<u8>>,
@@ -233,13 +223,13 @@ impl Store for MemoryStore {
         _ttl: Duration,
     ) -> StoreFuture<'a, bool> {
         Box::pin(async move {
-            let memos = &mut self.open()?.memos;
-            if memos.get(name) != expected.as_ref() {
+            let metadata = &mut self.open()?.metadata;
+            if metadata.get(name) != expected.as_ref() {
                 return Ok(false);
             }
             match new {
-                Some(new) => memos.insert(name.to_owned(), new),
-                None => memos.remove(name),
+                Some(new) => metadata.insert(name.to_owned(), new),
+                None => metadata.remove(name),
             };
             Ok(true)
         })
@@ -251,7 +241,7 @@ impl Store for MemoryStore {
     }
 
     /// This store cannot lose its data while the gateway runs, so it keeps no heartbeats.
-    fn sign<'a>(&'a self, _gateway: &'a str, _number: u64) -> StoreFuture<'a, Vec<Heartbeat>> {
+    fn heartbeat<'a>(&'a self, _gateway: &'a str, _number: u64) -> StoreFuture<'a, Vec<Heartbeat>> {
         Box::pin(std::future::ready(Ok(Vec::new())))
     }
 
@@ -264,10 +254,6 @@ impl Store for MemoryStore {
             Ok(_) => Health::good(),
             Err(closed) => Health::bad(closed.to_string()),
         }
-    }
-
-    fn warnings(&self) -> Vec<StoreWarning> {
-        Vec::new()
     }
 
     fn close<'a>(&'a self) -> BoxFuture<'a, ()> {

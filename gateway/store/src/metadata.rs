@@ -1,4 +1,4 @@
-//! Classifies *metadata* by its name: the named values that gateways store beside the records, also called *memos*.
+//! Classifies *metadata* by its name: the named values that gateways store beside the records.
 //!
 //! The class decides whether a write is *confirmed* (waits for the replicas), and whether the value is copied when
 //! the records are moved to another store.
@@ -11,7 +11,7 @@ pub mod names;
 
 /// Whether a metadata value is confirmed, and whether it is copied to another store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MemoKind {
+pub enum MetadataKind {
     /// Belongs to the records. It is confirmed, and it is copied with them.
     OfRecords,
     /// Describes the state of this particular store. It is confirmed, and never copied.
@@ -21,7 +21,7 @@ pub enum MemoKind {
     Rebuilt,
 }
 
-impl MemoKind {
+impl MetadataKind {
     /// The kind of the value with this name.
     pub fn of(name: &str) -> Self {
         let is_numbered = |prefix: &str, digits: usize| {
@@ -59,7 +59,7 @@ mod tests {
     #[test]
     fn a_name_that_only_resembles_an_exception_belongs_to_the_records() {
         for name in ["", "unreliable-probe-pay", "unknown-erased", "move-history", "fleet-secret"] {
-            assert_eq!(MemoKind::of(name), MemoKind::OfRecords, "{name}");
+            assert_eq!(MetadataKind::of(name), MetadataKind::OfRecords, "{name}");
         }
     }
 }

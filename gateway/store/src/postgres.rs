@@ -61,7 +61,7 @@ use crate::confirmation::Confirmed;
 use crate::label::{self, Erase};
 use crate::listing::{Bounds, Listing};
 use crate::record::StoredRecord;
-use crate::warning::{StoreWarning, risks};
+use crate::warning::StoreWarning;
 use crate::{
     Clock, Error, Extent, HEARTBEAT_TTL, Health, Heartbeat, LEDGER_HOURS, Label, LedgerPage,
     RawRecord, RawStore, ScanFilter, Store, StoreFuture, Subscription, Watch, ledger,
@@ -228,18 +228,17 @@ fn read_page(text: Option<&[u8]>) -> LedgerPage {
     ledger::read(&String::from_utf8_lossy(text.unwrap_or_default()))
 }
 
-#[deny(clippy::missing_trait_methods)]
 impl Store for PostgresStore {
     crate::event_methods!();
 
-    fn reserve_labelled<'a>(
+    fn reserve<'a>(
         &'a self,
         id: &'a Identity,
         event: Reserve,
-        label: Label,
+        label: Option<Label>,
     ) -> StoreFuture<'a, ReserveVerdict> {
-        let label = label.encode(event.owner);
-        let apply = move |now, row: &Row| records::apply(now, row, &event, Some(&label));
+        let label = label.map(|label| label.encode(event.owner));
+        let apply = move |now, row: &Row| records::apply(now, row, &event, label.as_deref());
         Box::pin(self.table.change(self.record(id), NO_DEADLINE, apply))
     }
 
@@ -269,15 +268,6 @@ impl Store for PostgresStore {
             let live = seen.row.record().and_then(|stored| stored.as_of(seen.at));
             Ok(live.map(StoredRecord::into_record))
         })
-    }
-
-    fn scan<'a>(
-        &'a self,
-        limit: usize,
-        filter: ScanFilter,
-    ) -> StoreFuture<'a, Vec<(Identity, Record)>> {
-        let whole = listing::list(&self.table, None, Bounds::whole(limit), filter);
-        Box::pin(async { Ok(whole.await?.records) })
     }
 
     fn list<'a>(
@@ -318,11 +308,11 @@ impl Store for PostgresStore {
         })
     }
 
-    fn memo<'a>(&'a self, name: &'a str) -> StoreFuture<'a, Option<Vec<u8>>> {
+    fn metadata<'a>(&'a self, name: &'a str) -> StoreFuture<'a, Option<Vec<u8>>> {
         Box::pin(self.get(Kind::Metadata, name))
     }
 
-    fn put_memo<'a>(
+    fn put_metadata<'a>(
         &'a self,
         name: &'a str,
         text: Vec<u8>,
@@ -331,7 +321,7 @@ impl Store for PostgresStore {
         Box::pin(async move { self.replace(Kind::Metadata, name, &text, ttl).await })
     }
 
-    fn swap_memo<'a>(
+    fn swap_metadata<'a>(
         &'a self,
         name: &'a str,
         expected: Option<Vec<u8>>,
@@ -346,7 +336,7 @@ impl Store for PostgresStore {
         Box::pin(self.table.change(self.named(Kind::Metadata, name), NO_DEADLINE, swap))
     }
 
-    fn sign<'a>(&'a self, gateway: &'a str, number: u64) -> StoreFuture<'a, Vec<Heartbeat>> {
+    fn heartbeat<'a>(&'a self, gateway: &'a str, number: u64) -> StoreFuture<'a, Vec<Heartbeat>> {
         Box::pin(async move {
             let number = number.to_be_bytes();
             let old = self.replace(Kind::Heartbeat, gateway, &number, HEARTBEAT_TTL).await?;
@@ -365,17 +355,10 @@ impl Store for PostgresStore {
             && let Some(MissingSql::Table(sql) | MissingSql::Function(sql)) =
                 self.monitor.schema.missing_sql()
         {
-            health
-                .warnings
-                .push(format!("let the owner of the database run: {}", in_one_line(&sql)));
+            let advice = format!("let the owner of the database run: {}", in_one_line(&sql));
+            health.warnings.push(StoreWarning::risk(advice));
         }
         health
-    }
-
-    fn warnings(&self) -> Vec<StoreWarning> {
-        // Only the health of a store that is not connected has a warning that the pool lacks: the missing SQL.
-        let warnings = self.monitor.pool.warnings();
-        if warnings.is_empty() { risks(self.health().warnings) } else { warnings }
     }
 
     fn close<'a>(&'a self) -> BoxFuture<'a, ()> {
@@ -402,7 +385,7 @@ impl RawStore for PostgresStore {
         Box::pin(listing::all_names(&self.table, &Kind::RECORDS, parse))
     }
 
-    fn memo_names(&self) -> StoreFuture<'_, Vec<String>> {
+    fn metadata_names(&self) -> StoreFuture<'_, Vec<String>> {
         let parse = |name| String::from_utf8(name).ok();
         Box::pin(listing::all_names(&self.table, &[Kind::Metadata], parse))
     }

@@ -9,7 +9,7 @@
 use oncegate_core::{Identity, Record, State, Timestamp};
 
 use crate::record::{HEAD_LEN, HEAD_LEN_2, StoredRecord, decode, encode};
-use crate::{LedgerPage, Store, StoreFuture, label, unsupported};
+use crate::{LedgerPage, Store, StoreFuture, label};
 
 /// A store whose records can be read and written as bytes.
 pub trait RawStore: Store {
@@ -21,10 +21,8 @@ pub trait RawStore: Store {
     fn identities(&self) -> StoreFuture<'_, Vec<Identity>>;
 
     /// The name of each metadata value that exists throughout the call, in no order. Some may have expired,
-    /// or be there twice. The default fails as refused.
-    fn memo_names(&self) -> StoreFuture<'_, Vec<String>> {
-        Box::pin(std::future::ready(Err(unsupported("list its metadata"))))
-    }
+    /// or be there twice.
+    fn metadata_names(&self) -> StoreFuture<'_, Vec<String>>;
 
     /// The live record or marker of each identity, in the same order.
     fn export<'a>(

@@ -45,7 +45,7 @@
 //! | renew, reassert, finish, release | `Superseded`: nothing is stored |
 //! | resolve "never happened" or "forgotten", no fence named | `Resolved`: the bytes are removed |
 //! | resolve otherwise | `MovedOn(unknown)`: there is no fingerprint to keep the answer under |
-//! | peek, scan | [`unreadable`] in place of the record |
+//! | peek, list | [`unreadable`] in place of the record |
 
 use std::time::Duration;
 
@@ -80,7 +80,7 @@ pub enum StoredRecord {
 }
 
 impl StoredRecord {
-    /// The record, or the placeholder [`unreadable`]. For `peek` and `scan`.
+    /// The record, or the placeholder [`unreadable`]. For `peek` and `list`.
     pub fn into_record(self) -> Record {
         match self {
             Self::Readable(record) => record,

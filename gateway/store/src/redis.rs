@@ -113,7 +113,6 @@ use crate::confirmation::Confirm;
 use crate::label::Erase;
 use crate::listing::{Bounds, Listing};
 use crate::record::{StoredRecord, step};
-use crate::warning::StoreWarning;
 use crate::{
     Certainty, Clock, Error, ErrorKind, HEARTBEAT_TTL, Health, Heartbeat, LEDGER_HOURS, Label,
     LedgerPage, ScanFilter, Store, StoreFuture, Subscription, Watch, event_methods, ledger,
@@ -454,18 +453,18 @@ fn verdict_for_corrupt<E: FromReply>(error: Error) -> Result<E::Verdict, Error> 
     Ok(verdict)
 }
 
-#[deny(clippy::missing_trait_methods)]
 impl Store for RedisStore {
     event_methods!();
 
-    fn reserve_labelled<'a>(
+    fn reserve<'a>(
         &'a self,
         id: &'a Identity,
         event: Reserve,
-        label: Label,
+        label: Option<Label>,
     ) -> StoreFuture<'a, ReserveVerdict> {
         // A reservation has no response, so that argument carries the label.
-        let args = ScriptArgs { answer: label.encode(event.owner), ..event.pack() };
+        let label = label.unwrap_or_default().encode(event.owner);
+        let args = ScriptArgs { answer: label, ..event.pack() };
         Box::pin(self.handle_packed(id, event, args))
     }
 
@@ -498,17 +497,6 @@ impl Store for RedisStore {
         Box::pin(async move {
             let (_, stored, _) = self.read_record(id).await?;
             Ok(stored.map(StoredRecord::into_record))
-        })
-    }
-
-    fn scan<'a>(
-        &'a self,
-        limit: usize,
-        filter: ScanFilter,
-    ) -> StoreFuture<'a, Vec<(Identity, Record)>> {
-        Box::pin(async move {
-            let whole = self.list_records(None, Bounds::whole(limit), filter);
-            Ok(whole.await?.records)
         })
     }
 
@@ -546,11 +534,11 @@ impl Store for RedisStore {
         })
     }
 
-    fn memo<'a>(&'a self, name: &'a str) -> StoreFuture<'a, Option<Vec<u8>>> {
+    fn metadata<'a>(&'a self, name: &'a str) -> StoreFuture<'a, Option<Vec<u8>>> {
         Box::pin(self.get(self.keyspace.metadata(name)))
     }
 
-    fn put_memo<'a>(
+    fn put_metadata<'a>(
         &'a self,
         name: &'a str,
         text: Vec<u8>,
@@ -562,7 +550,7 @@ impl Store for RedisStore {
         )
     }
 
-    fn swap_memo<'a>(
+    fn swap_metadata<'a>(
         &'a self,
         name: &'a str,
         expected: Option<Vec<u8>>,
@@ -581,7 +569,7 @@ impl Store for RedisStore {
         })
     }
 
-    fn sign<'a>(&'a self, gateway: &'a str, number: u64) -> StoreFuture<'a, Vec<Heartbeat>> {
+    fn heartbeat<'a>(&'a self, gateway: &'a str, number: u64) -> StoreFuture<'a, Vec<Heartbeat>> {
         Box::pin(self.heartbeat_all(gateway, number))
     }
 
@@ -594,13 +582,10 @@ impl Store for RedisStore {
     }
 
     fn health(&self) -> Health {
-        self.router.health()
-    }
-
-    fn warnings(&self) -> Vec<StoreWarning> {
-        let mut warnings = self.router.warnings();
-        warnings.extend(self.server.evictions.warning(self.server.requirements.allow_eviction));
-        warnings
+        let mut health = self.router.health();
+        let evictions = self.server.evictions.warning(self.server.requirements.allow_eviction);
+        health.warnings.extend(evictions);
+        health
     }
 
     fn close<'a>(&'a self) -> BoxFuture<'a, ()> {

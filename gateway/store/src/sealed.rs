@@ -170,14 +170,14 @@ impl SealedStore {
         &self,
         id: &Identity,
         event: Reserve,
-        label: Label,
+        label: Option<Label>,
     ) -> Result<ReserveVerdict, Error> {
-        let label = label::seal(&self.ring, id, label)?;
+        let label = label.map(|label| label::seal(&self.ring, id, label)).transpose()?;
         let plain = event.fingerprint;
         let mut stored_fingerprint = self.seal_fingerprint(id, plain);
         for _ in 0..ATTEMPTS_MAX {
             let request = Reserve { fingerprint: stored_fingerprint, ..event.clone() };
-            let verdict = self.inner.reserve_labelled(id, request, label.clone()).await?;
+            let verdict = self.inner.reserve(id, request, label.clone()).await?;
             if verdict != ReserveVerdict::Mismatch {
                 return Ok(self.open_verdict(id, verdict));
             }
@@ -291,17 +291,12 @@ fn not_sealed() -> OpenError {
     OpenError("it is not sealed, and `sealing.accept_unsealed` is false".to_owned())
 }
 
-#[deny(clippy::missing_trait_methods)]
 impl Store for SealedStore {
-    fn reserve<'a>(&'a self, id: &'a Identity, event: Reserve) -> StoreFuture<'a, ReserveVerdict> {
-        Box::pin(self.reserve_with_any_key(id, event, Label::default()))
-    }
-
-    fn reserve_labelled<'a>(
+    fn reserve<'a>(
         &'a self,
         id: &'a Identity,
         event: Reserve,
-        label: Label,
+        label: Option<Label>,
     ) -> StoreFuture<'a, ReserveVerdict> {
         Box::pin(self.reserve_with_any_key(id, event, label))
     }
@@ -380,18 +375,6 @@ impl Store for SealedStore {
         })
     }
 
-    fn scan<'a>(
-        &'a self,
-        limit: usize,
-        filter: ScanFilter,
-    ) -> StoreFuture<'a, Vec<(Identity, Record)>> {
-        Box::pin(async move {
-            let found = self.inner.scan(limit, filter).await?;
-            let open = |(id, record)| (id, self.open_record(&id, record));
-            Ok(found.into_iter().map(open).collect())
-        })
-    }
-
     fn list<'a>(
         &'a self,
         from: Option<&'a str>,
@@ -424,7 +407,7 @@ impl Store for SealedStore {
     }
 
     forward! { self, &*self.inner =>
-        dispatch, renew, release, watch, note, noted, memo, put_memo, swap_memo, sign, reconnects,
+        dispatch, renew, release, watch, note, noted, metadata, put_metadata, swap_metadata, heartbeat, reconnects,
         health, close,
     }
 }

@@ -89,7 +89,7 @@ fn store(gateway: &Gateway, _: &Generation) -> Vec<CurrentProblem> {
     for notice in gateway.fleet.history.notices() {
         all.push(CurrentProblem::new(Critical, "records-lost", notice, STORE_FORGOT));
     }
-    for StoreWarning { kind, text, .. } in gateway.store.warnings() {
+    for StoreWarning { kind, text, .. } in health.warnings {
         let at_risk = ("store-at-risk", "See docs/operations/problems.md#the-store.");
         let (severity, (code, advice)) = match kind {
             WarningKind::Risk => (Warning, at_risk),

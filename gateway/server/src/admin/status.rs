@@ -10,6 +10,7 @@ use oncegate_http::Peer;
 use oncegate_policy::routes::{Route, ignored_variables};
 use oncegate_rules::rule::{Form, Rule};
 use oncegate_rules::stored::Epoch;
+use oncegate_store::WarningKind;
 use serde_json::json;
 use tokio::sync::oneshot;
 
@@ -29,8 +30,11 @@ const BODY_BYTES_MAX: usize = 64 << 10;
 pub(super) async fn show(State(gateway): State<Arc<Gateway>>) -> SortedJson<api::Status> {
     let generation = gateway.generation.load_full();
     let health = gateway.store.health();
+    // The history reports evictions.
+    let warnings = health.warnings.into_iter();
+    let warnings = warnings.filter(|warning| !matches!(warning.kind, WarningKind::Evicted { .. }));
     let warnings: Vec<String> =
-        health.warnings.into_iter().chain(gateway.fleet.history.notices()).collect();
+        warnings.map(|warning| warning.text).chain(gateway.fleet.history.notices()).collect();
     let routes =
         generation.policy.routes.iter().map(|route| route_status(&gateway, &generation, route));
     let plugins = generation.plugins().into_iter().map(|(name, plugin)| api::PluginStatus {

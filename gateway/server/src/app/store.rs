@@ -148,7 +148,7 @@ fn client_certificate(store: &StoreSettings) -> anyhow::Result<Option<ClientCert
 /// The gateway starts even if its store is unavailable. It is then not ready, logs why, and keeps reconnecting.
 fn report(health: &Health) {
     for warning in &health.warnings {
-        tracing::warn!(warning, "store");
+        tracing::warn!(warning = warning.text, "store");
     }
     if !health.ready {
         let problem = health.problem.as_deref().unwrap_or("no response yet");

@@ -12,7 +12,7 @@ use oncegate_config::shell_word;
 use oncegate_policy::process::{StoreSettings, is_embedded_store};
 use oncegate_policy::routes::PolicySet;
 use oncegate_rules::history::has_policy_of_service;
-use oncegate_store::{EmbeddedOptions, EmbeddedStore, Error, ScanFilter, Store};
+use oncegate_store::{EmbeddedOptions, EmbeddedStore, Error, Store};
 
 use crate::fleet::history::writer::load;
 use crate::records::mark::Stage;
@@ -78,9 +78,10 @@ pub(super) async fn may_hold_records(place: &str) -> bool {
 async fn has_unmoved_records(directory: &Path) -> Result<bool, Error> {
     let embedded = EmbeddedStore::open(directory, EmbeddedOptions::default()).await?;
     let store = MeteredStore::new(Arc::new(embedded), &Metrics::new());
-    let (mark, first) = (store.read_mark().await, store.scan(1, ScanFilter::All).await);
+    let mark = store.read_mark().await;
+    let has_records = store.has_records().await;
     store.close().await;
 
     let has_moved = mark?.is_some_and(|mark| mark.stage == Stage::Moved);
-    Ok(!has_moved && !first?.is_empty())
+    Ok(!has_moved && has_records?)
 }

@@ -365,23 +365,22 @@ impl FlakyStore {
     }
 }
 
-#[deny(clippy::missing_trait_methods)]
 impl Store for FlakyStore {
     event_methods!();
 
     /// No decision about a request depends on a label.
-    fn reserve_labelled<'a>(
+    fn reserve<'a>(
         &'a self,
         id: &'a Identity,
         event: Reserve,
-        _label: oncegate_store::Label,
+        _label: Option<oncegate_store::Label>,
     ) -> StoreFuture<'a, ReserveVerdict> {
-        self.reserve(id, event)
+        Box::pin(self.handle(id, event))
     }
 
     forward! { self, &self.world.store =>
-        label, erase, peek, scan, list, watch, subscribe, note, noted, memo, put_memo, swap_memo,
-        sign, reconnects,
+        label, erase, peek, list, watch, subscribe, note, noted, metadata, put_metadata, swap_metadata,
+        heartbeat, reconnects,
     }
 
     fn publish<'a>(&'a self, channel: &'a str, message: Vec<u8>) -> StoreFuture<'a, ()> {
@@ -406,10 +405,6 @@ impl Store for FlakyStore {
                 }
             }
         })
-    }
-
-    fn warnings(&self) -> Vec<oncegate_store::StoreWarning> {
-        Vec::new()
     }
 
     fn health(&self) -> Health {

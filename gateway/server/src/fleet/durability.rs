@@ -16,7 +16,7 @@ pub(crate) async fn check(store: &MeteredStore) -> Result<Option<Problems>, Erro
     let refusal = refusal(store).await?;
     // A full store can still replay, so a failed write must not fail the check.
     if refusal.is_none()
-        && let Err(error) = store.put_memo(DURABILITY_CHECKED, b"1".to_vec(), FOR_GOOD).await
+        && let Err(error) = store.put_metadata(DURABILITY_CHECKED, b"1".to_vec(), FOR_GOOD).await
     {
         tracing::debug!(%error, "the store's durability is checked again at the next startup");
     }
@@ -25,10 +25,13 @@ pub(crate) async fn check(store: &MeteredStore) -> Result<Option<Problems>, Erro
 
 /// Why a gateway would refuse the store. The store must be ready, because its settings are not known before.
 pub(crate) async fn refusal(store: &MeteredStore) -> Result<Option<Problems>, Error> {
-    let risk =
-        store.warnings().into_iter().find(|warning| warning.kind == WarningKind::LosesWrites);
+    let risk = store
+        .health()
+        .warnings
+        .into_iter()
+        .find(|warning| warning.kind == WarningKind::LosesWrites);
     let Some(risk) = risk else { return Ok(None) };
-    if store.memo(DURABILITY_CHECKED).await?.is_some() {
+    if store.metadata(DURABILITY_CHECKED).await?.is_some() {
         return Ok(None);
     }
     Ok(Problems::of(vec![Problem { file: None, field: "store.url".to_owned(), rule: risk.text }]))

@@ -28,7 +28,7 @@ use oncegate_rules::history::{KeyHistory, operations_of_other_services};
 use oncegate_rules::review::{self, ChangeReview, Review, overlap_command};
 use oncegate_rules::stored::RuleSet;
 use oncegate_rules::stored::records_made::RecordKinds;
-use oncegate_store::{BACKUP_MEMO, Error, ScanFilter, WarningKind};
+use oncegate_store::{BACKUP_METADATA, Error, WarningKind};
 use tokio::sync::{Mutex, SetOnce};
 use tokio_util::sync::CancellationToken;
 
@@ -222,7 +222,9 @@ impl History {
         };
         let silent = clock::seconds().saturating_sub(history.latest());
         let since = format_time(clock::from_seconds(history.latest()));
-        if !self.handle.is_store_shared && self.handle.store.memo(BACKUP_MEMO).await?.is_some() {
+        if !self.handle.is_store_shared
+            && self.handle.store.metadata(BACKUP_METADATA).await?.is_some()
+        {
             self.at_start.get_or_init(|| {
                 format!(
                     "a backup of about {since}: what ran since then runs again when it is retried"
@@ -297,9 +299,7 @@ impl History {
 
     /// `None` if the scan fails or times out.
     pub(crate) async fn has_records(&self) -> Option<bool> {
-        let first = self.handle.store.scan(1, ScanFilter::All);
-        let first = tokio::time::timeout(SCAN_TIMEOUT, first).await.ok()?.ok()?;
-        Some(!first.is_empty())
+        tokio::time::timeout(SCAN_TIMEOUT, self.handle.store.has_records()).await.ok()?.ok()
     }
 
     /// A store without a policy history: new, emptied, or used by earlier versions only.
@@ -414,7 +414,7 @@ impl History {
 
     /// Reports the keys that the store has evicted since the last call.
     pub(crate) async fn check_evictions(&self) {
-        for warning in self.handle.store.warnings() {
+        for warning in self.handle.store.health().warnings {
             if let WarningKind::Evicted { keys } = warning.kind
                 && self.evictions_reported.swap(keys, Ordering::Relaxed) < keys
             {

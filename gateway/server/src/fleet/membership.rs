@@ -137,7 +137,8 @@ impl Membership {
     /// Reads the member list again, without a write.
     pub(crate) async fn refresh(&self) -> Result<(), Error> {
         let mut state = self.state.lock().await;
-        let member_list = MemberList::parse(self.handle.store.memo(MEMBER_LIST).await?.as_deref());
+        let member_list =
+            MemberList::parse(self.handle.store.metadata(MEMBER_LIST).await?.as_deref());
         // After a loss of data, the next round fills the member list again.
         if member_list.members.contains_key(&self.handle.id) {
             self.snapshot.store(state.snapshot(&self.handle, member_list).await);
@@ -251,7 +252,7 @@ impl MembershipState {
             return;
         }
         let name = profile_name(&self.own.policy);
-        let stored = handle.store.put_memo(&name, profile.text.clone(), PROFILE_KEPT).await;
+        let stored = handle.store.put_metadata(&name, profile.text.clone(), PROFILE_KEPT).await;
         profile.written = stored.is_ok().then(Instant::now);
     }
 

@@ -64,7 +64,7 @@ impl SharedEndpoints {
             let merge = |stored: Option<&[u8]>| Some(self.known.merge(stored));
             return metadata::update(store, PROTECTED_ENDPOINTS, KEPT_FOR, merge).await;
         }
-        self.known.merge(store.memo(PROTECTED_ENDPOINTS).await?.as_deref());
+        self.known.merge(store.metadata(PROTECTED_ENDPOINTS).await?.as_deref());
         Ok(())
     }
 }

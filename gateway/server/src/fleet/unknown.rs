@@ -215,7 +215,7 @@ impl UnknownOutcomes {
         let _reading = index.reading.lock().await;
         let before = index.copy.load_full();
         let began = Instant::now();
-        let head = Head::parse(store.memo(UNKNOWN_HEAD).await?.as_deref());
+        let head = Head::parse(store.metadata(UNKNOWN_HEAD).await?.as_deref());
         if head == before.head && !before.buckets.is_empty() {
             index.was_read(began);
             return Ok(());
@@ -231,9 +231,9 @@ impl UnknownOutcomes {
                 Ok::<_, Error>(match unchanged {
                     Some(bucket) => bucket,
                     None if version == 0 => Arc::default(),
-                    None => {
-                        Arc::new(Bucket::parse(store.memo(&bucket_name(index)).await?.as_deref()))
-                    }
+                    None => Arc::new(Bucket::parse(
+                        store.metadata(&bucket_name(index)).await?.as_deref(),
+                    )),
                 })
             }
         };

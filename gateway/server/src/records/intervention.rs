@@ -73,7 +73,7 @@ fn has_ending(record: &Record) -> bool {
 
 /// Writes a note, unless there is one already. It uses compare-and-set, which also works in a full store.
 async fn write(store: &MeteredStore, name: &str, text: &[u8], kept: Duration) -> Result<(), Error> {
-    store.swap_memo(name, None, Some(text.to_vec()), kept).await.map(drop)
+    store.swap_metadata(name, None, Some(text.to_vec()), kept).await.map(drop)
 }
 
 /// Call it only after the store has confirmed the removal: the note stops an owner from restoring the
@@ -98,7 +98,7 @@ pub(crate) async fn removal(
     identity: &Identity,
     fence: Fence,
 ) -> Result<Option<Removal>, Error> {
-    Ok(match store.memo(&name(REMOVED_PREFIX, identity, fence)).await?.as_deref() {
+    Ok(match store.metadata(&name(REMOVED_PREFIX, identity, fence)).await?.as_deref() {
         Some(BEFORE_ENDING) => Some(Removal::BeforeEnding),
         Some(AFTER_ENDING) => Some(Removal::AfterEnding),
         Some(_) | None => None,
@@ -128,7 +128,7 @@ pub(crate) async fn was_erased(
     identity: &Identity,
     fence: Fence,
 ) -> Result<bool, Error> {
-    Ok(store.memo(&name(ERASED_PREFIX, identity, fence)).await?.is_some())
+    Ok(store.metadata(&name(ERASED_PREFIX, identity, fence)).await?.is_some())
 }
 
 /// Erases what a late write has stored, if the record has a note of an erasure.

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use oncegate_store::{Error, MemoKind};
+use oncegate_store::{Error, MetadataKind};
 
 use super::metadata::Value;
 use super::metered::MeteredStore;
@@ -18,7 +18,11 @@ pub(crate) struct Lock<'a> {
 impl<'a> Lock<'a> {
     /// The lock is not taken yet.
     pub(crate) fn new(store: &'a MeteredStore, name: String, held_for: Duration) -> Self {
-        debug_assert_ne!(MemoKind::of(&name), MemoKind::OfRecords, "a move would copy this lock");
+        debug_assert_ne!(
+            MetadataKind::of(&name),
+            MetadataKind::OfRecords,
+            "a move would copy this lock"
+        );
         Self { store, name, token: rand::random(), held_for }
     }
 
@@ -29,7 +33,7 @@ impl<'a> Lock<'a> {
 
     /// Takes the lock if it has this holder. `None` takes a free one.
     pub(crate) async fn take_from(&self, holder: Value) -> Result<bool, Error> {
-        self.store.swap_memo(&self.name, holder, self.token(), self.held_for).await
+        self.store.swap_metadata(&self.name, holder, self.token(), self.held_for).await
     }
 
     /// Returns `false` if the lock was lost.
@@ -39,7 +43,7 @@ impl<'a> Lock<'a> {
 
     /// Releases the lock. An error is ignored, because the lock then expires by itself.
     pub(crate) async fn release(&self) {
-        drop(self.store.swap_memo(&self.name, self.token(), None, self.held_for).await);
+        drop(self.store.swap_metadata(&self.name, self.token(), None, self.held_for).await);
     }
 }
 

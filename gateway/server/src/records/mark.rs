@@ -152,18 +152,18 @@ impl MarkState {
         self.mark.load_full()
     }
 
-    /// Reads the mark with `memo`, which fetches a metadata value. Remembers the result, unless a read that
+    /// Reads the mark with `fetch`, which fetches a metadata value. Remembers the result, unless a read that
     /// began later has already finished.
     pub(crate) async fn read<F>(
         &self,
-        memo: impl FnOnce(String) -> F,
+        fetch: impl FnOnce(String) -> F,
     ) -> Result<Option<Arc<Mark>>, Error>
     where
         F: Future<Output = Result<Option<Vec<u8>>, Error>>,
     {
         let began = Instant::now();
         let copy = self.copy.load(Ordering::Relaxed);
-        let text = memo(name(copy)).await;
+        let text = fetch(name(copy)).await;
         let text = text.inspect_err(|_| self.copy.store((copy + 1) % COPIES, Ordering::Relaxed))?;
         let found = text.map(|text| Arc::new(Mark::parse(&text)));
         let mut read_at = self.read_at.lock();
@@ -195,11 +195,11 @@ mod tests {
 
     /// A read that finds `text` and takes `time`.
     async fn read(state: &MarkState, text: Option<&[u8]>, time: Duration) -> bool {
-        let memo = |_| async move {
+        let fetch = |_| async move {
             sleep(time).await;
             Ok(text.map(<[u8]>::to_vec))
         };
-        state.read(memo).await.expect("read").is_some()
+        state.read(fetch).await.expect("read").is_some()
     }
 
     #[tokio::test(start_paused = true)]
@@ -239,12 +239,12 @@ mod tests {
     #[tokio::test]
     async fn after_a_failure_another_copy_is_read() {
         let state = MarkState::default();
-        let memo = |asked: String| async move {
+        let fetch = |asked: String| async move {
             let down = Error::new(ErrorKind::Unavailable, Certainty::NotApplied, "down");
             if asked == name(0) { Err(down) } else { Ok(None) }
         };
-        assert!(state.read(memo).await.is_err());
-        assert!(state.read(memo).await.is_ok());
+        assert!(state.read(fetch).await.is_err());
+        assert!(state.read(fetch).await.is_ok());
     }
 
     proptest! {

@@ -59,12 +59,12 @@ impl<'a> Update<'a> {
                 .await;
         }
         self.attempts += 1;
-        self.before = self.store.memo(self.name).await?;
+        self.before = self.store.metadata(self.name).await?;
         Ok(self.before.as_deref())
     }
 
     /// Returns `false` if the value has changed since it was read.
     pub(crate) async fn write(&mut self, after: Value, kept: Duration) -> Result<bool, Error> {
-        self.store.swap_memo(self.name, self.before.take(), after, kept).await
+        self.store.swap_metadata(self.name, self.before.take(), after, kept).await
     }
 }

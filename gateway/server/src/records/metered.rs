@@ -2,8 +2,7 @@
 //! changes of records to the index of unknown outcomes. It also refuses new work on a store that has a
 //! [mark](crate::records::mark), which means that the store is being copied or has moved.
 //!
-//! The wrapper does not implement [`Store`]: that would box each future a second time. It therefore inherits no
-//! default method, and a command that is missing here cannot be called at all.
+//! The wrapper does not implement [`Store`]: that would box each future a second time.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,7 +15,8 @@ use oncegate_core::{
     ReserveVerdict, ResolveVerdict, State,
 };
 use oncegate_store::{
-    Certainty, Error, ErrorKind, Health, Label, Store, StoreFuture, StoreWarning, signature,
+    Certainty, Error, ErrorKind, Health, Label, ScanFilter, Store, StoreFuture, StoreWarning,
+    list_all, signature,
 };
 use prometheus_client::metrics::counter::Counter;
 
@@ -41,12 +41,12 @@ pub(crate) struct MeteredStore {
     failures: Counter,
 }
 
-/// Defines the list of all commands. Those before the `;` are the *events*, which change a record, and have
-/// hand-written methods below. Each command after it gets a generated method that only times the call.
+/// Defines the list of all commands. Those before the `;` have hand-written methods below. Each command after it
+/// gets a generated method that only times the call. `as` gives a command another name in the metrics.
 macro_rules! commands {
-    ($($event:ident),*; $($name:ident),*) => {
+    ($($event:ident),*; $($name:ident $(as $label:literal)?),*) => {
         const COMMANDS: [&str; [$(stringify!($event),)* $(stringify!($name)),*].len()] =
-            [$(stringify!($event),)* $(stringify!($name)),*];
+            [$(stringify!($event),)* $([$($label,)? stringify!($name)][0]),*];
 
         #[allow(non_camel_case_types)]
         enum Command { $($event,)* $($name,)* }
@@ -65,28 +65,19 @@ macro_rules! commands {
 }
 
 commands! {
-    reserve, dispatch, renew, reassert, finish, release, resolve, erase;
-    label, peek, scan, list, watch, publish, subscribe, note, noted, memo, put_memo, swap_memo, sign
+    reserve, dispatch, renew, reassert, finish, release, resolve, erase, scan;
+    label, peek, list, watch, publish, subscribe, note, noted,
+    metadata as "memo", put_metadata as "put_memo", swap_metadata as "swap_memo", heartbeat as "sign"
 }
 
 /// The commands that change a record. See the methods of [`Store`].
 impl MeteredStore {
-    /// Without a label, as an earlier release reserves.
-    #[cfg(test)]
+    /// Call [`MeteredStore::confirm_claims`] before acting on `Proceed`.
     pub(crate) async fn reserve(
         &self,
         id: &Identity,
         event: Reserve,
-    ) -> Result<ReserveVerdict, Error> {
-        self.timed(Command::reserve, self.inner.reserve(id, event)).await
-    }
-
-    /// Call [`MeteredStore::confirm_claims`] before acting on `Proceed`.
-    pub(crate) async fn reserve_labelled(
-        &self,
-        id: &Identity,
-        event: Reserve,
-        label: Label,
+        label: Option<Label>,
     ) -> Result<ReserveVerdict, Error> {
         if self.awaits_check.load(Ordering::Acquire) {
             let error = Error::new(ErrorKind::Unavailable, Certainty::NotApplied, AWAITS_CHECK);
@@ -95,8 +86,7 @@ impl MeteredStore {
         if !self.mark.is_unmarked() {
             Box::pin(self.admit(id, event.on_unknown)).await?;
         }
-        let result =
-            self.timed(Command::reserve, self.inner.reserve_labelled(id, event, label)).await;
+        let result = self.timed(Command::reserve, self.inner.reserve(id, event, label)).await;
         match &result {
             Ok(ReserveVerdict::Proceed { .. }) => self.unknown.changed(id),
             Ok(ReserveVerdict::Unknown { .. }) => self.unknown.found_unknown(id),
@@ -201,7 +191,7 @@ impl MeteredStore {
 /// The mark of a move.
 impl MeteredStore {
     pub(crate) async fn read_mark(&self) -> Result<Option<Arc<Mark>>, Error> {
-        self.mark.read(|name| async move { self.memo(&name).await }).await
+        self.mark.read(|name| async move { self.metadata(&name).await }).await
     }
 
     /// Succeeds if the store has no mark. A later move then copies every write that the store has confirmed so far.
@@ -310,6 +300,12 @@ impl MeteredStore {
         answered
     }
 
+    /// Whether the store has any record. It may read all of the store.
+    pub(crate) async fn has_records(&self) -> Result<bool, Error> {
+        let first = Box::pin(list_all(&*self.inner, 1, ScanFilter::All));
+        Ok(!self.timed(Command::scan, first).await?.is_empty())
+    }
+
     /// Copies the store's own state into the metrics, before a scrape.
     pub(crate) fn update(&self, metrics: &Metrics) {
         metrics.store_ready.set(i64::from(self.health().ready));
@@ -341,19 +337,13 @@ impl MeteredStore {
     pub(crate) fn health_before_check(&self) -> Health {
         let mut health = self.inner.health();
         match self.mark.known() {
-            Some(mark) if mark.is_current() => health.warnings.push(mark.describe()),
+            Some(mark) if mark.is_current() => {
+                health.warnings.push(StoreWarning::risk(mark.describe()))
+            }
             Some(mark) => (health.ready, health.problem) = (false, Some(mark.describe())),
             None => {}
         }
         health
-    }
-
-    /// The warnings of [`Self::health`], each with its kind.
-    pub(crate) fn warnings(&self) -> Vec<StoreWarning> {
-        let mut warnings = self.inner.warnings();
-        let mark = self.mark.known().filter(|mark| mark.is_current());
-        warnings.extend(mark.map(|mark| StoreWarning::risk(mark.describe())));
-        warnings
     }
 
     /// Whether the store would be ready without a mark.

@@ -64,7 +64,10 @@ pub(crate) async fn latest(
     identity: &Identity,
     now: Timestamp,
 ) -> Result<Option<Resolved>, Error> {
-    Ok(store.memo(&bucket_of(identity.0[0])).await?.and_then(|bucket| find(&bucket, identity, now)))
+    Ok(store
+        .metadata(&bucket_of(identity.0[0]))
+        .await?
+        .and_then(|bucket| find(&bucket, identity, now)))
 }
 
 /// The identities that begin with these lower-case digits, and whose resolution is still known.
@@ -73,7 +76,7 @@ pub(crate) async fn beginning_with(
     first_byte: u8,
     digits: &str,
 ) -> Result<Vec<Identity>, Error> {
-    let bucket = store.memo(&bucket_of(first_byte)).await?.unwrap_or_default();
+    let bucket = store.metadata(&bucket_of(first_byte)).await?.unwrap_or_default();
     let text = String::from_utf8_lossy(&bucket);
     let lines = text.lines().filter(|line| line.starts_with(digits));
     Ok(lines.filter_map(identity_in).collect())

@@ -23,7 +23,7 @@ impl Unwrapped<'_> {
     /// Reserves with the label that has the owner's number.
     async fn labelled(&self, id: &Identity, event: Reserve) -> Claim {
         let owner = event.owner;
-        let verdict = self.0.reserve_labelled(id, event, label(owner.0[0])).await;
+        let verdict = self.0.reserve(id, event, Some(label(owner.0[0]))).await;
         let Ok(ReserveVerdict::Proceed { fence, .. }) = verdict else {
             panic!("expected to proceed: {verdict:?}");
         };
@@ -49,10 +49,10 @@ pub async fn s24_a_label_belongs_to_its_reservation(subject: &dyn Subject) {
     assert_eq!(store.label(&id, 1).await, None);
     let first = store.labelled(&id, reserve(1)).await;
     assert_eq!(store.labelled(&id, reserve(1)).await, first);
-    let refused = subject.store().reserve_labelled(&id, reserve(2), label(2)).await;
+    let refused = subject.store().reserve(&id, reserve(2), Some(label(2))).await;
     assert!(matches!(refused, Ok(ReserveVerdict::Busy { .. })), "{refused:?}");
     assert_eq!((store.label(&id, 1).await, store.label(&id, 2).await), (Some(label(1)), None));
-    assert_eq!(store.scan(10, ScanFilter::All).await.len(), 1, "a label is no record");
+    assert_eq!(store.list(10, ScanFilter::All).await.len(), 1, "a label is no record");
 
     subject.pass(LEASE);
     store.labelled(&id, retrying(2)).await;
@@ -118,9 +118,9 @@ pub async fn s24_a_known_outcome_removes_the_secret(subject: &dyn Subject) {
 pub async fn s25_one_of_many_swaps_succeeds(subject: &dyn Subject) {
     let store = subject.store();
     let swap = async |expected: Option<Vec<u8>>, new: Option<Vec<u8>>| {
-        store.swap_memo("lock", expected, new, RETENTION).await.expect("an answer")
+        store.swap_metadata("lock", expected, new, RETENTION).await.expect("an answer")
     };
-    let read = async || store.memo("lock").await.expect("looked");
+    let read = async || store.metadata("lock").await.expect("looked");
     assert!(!swap(Some(Vec::new()), Some(vec![1])).await, "no value is not an empty value");
     let mut current = None;
     for round in 0..2u8 {

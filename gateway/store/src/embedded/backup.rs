@@ -20,7 +20,7 @@ use crate::{Certainty, Error, ErrorKind};
 const BATCH_BYTES: usize = 4 << 20;
 
 /// The name of a metadata value that each backup has, so that it can be told from the original.
-pub const BACKUP_MEMO: &str = crate::metadata::names::BACKUP;
+pub const BACKUP_METADATA: &str = crate::metadata::names::BACKUP;
 
 /// The size of a finished backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -107,7 +107,7 @@ fn fill(from: &Disk, path: &Path, monitor: &mut SpaceMonitor) -> Result<Backup, 
     })?;
     changes.commit(latest).map_err(|error| write_error(path, error))?;
     let mut changes = to.write_batch(1);
-    changes.put_metadata(BACKUP_MEMO, &[], Timestamp(u64::MAX));
+    changes.put_metadata(BACKUP_METADATA, &[], Timestamp(u64::MAX));
     changes.commit(latest).map_err(|error| write_error(path, error))?;
     to.sync()?;
     Ok(copied)

@@ -29,7 +29,7 @@ pub(super) enum ReplyTiming {
 pub(super) enum Edit {
     /// See [`crate::Store::erase`].
     Erase(Identity, Erase),
-    /// See [`crate::Store::swap_memo`].
+    /// See [`crate::Store::swap_metadata`].
     Swap { name: String, expected: Option<Vec<u8>>, new: Option<Vec<u8>>, ttl: Duration },
 }
 

@@ -17,7 +17,7 @@ impl RawStore for EmbeddedStore {
         Box::pin(self.read(|disk, _| disk.identities()))
     }
 
-    fn memo_names(&self) -> StoreFuture<'_, Vec<String>> {
+    fn metadata_names(&self) -> StoreFuture<'_, Vec<String>> {
         Box::pin(self.read(|disk, _| disk.metadata_names()))
     }
 

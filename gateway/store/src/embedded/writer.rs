@@ -73,7 +73,7 @@ pub(super) enum Message {
         records: Vec<(Identity, Option<RawRecord>)>,
         reply: Reply<()>,
     },
-    /// See [`crate::Store::put_memo`].
+    /// See [`crate::Store::put_metadata`].
     PutMetadata {
         name: String,
         text: Vec<u8>,

@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout};
 use tokio_postgres::Row;
 
 use super::connection::{Access, Connection, Failure, Parameter};
-use crate::warning::{StoreWarning, texts};
+use crate::warning::StoreWarning;
 use crate::{Certainty, ErrorKind, Health};
 
 /// The size of the pool. The monitor has its own connection in addition.
@@ -130,16 +130,9 @@ impl Pool {
         self.suspicion.notified().await;
     }
 
-    pub(super) fn warnings(&self) -> Vec<StoreWarning> {
-        match &*self.state.borrow() {
-            PoolState::Connected { warnings, .. } => warnings.clone(),
-            PoolState::Starting | PoolState::Failed(_) | PoolState::Closed => Vec::new(),
-        }
-    }
-
     pub(super) fn health(&self) -> Health {
         let (link, warnings) = match &*self.state.borrow() {
-            PoolState::Connected { link, warnings } => (Arc::clone(link), texts(warnings)),
+            PoolState::Connected { link, warnings } => (Arc::clone(link), warnings.clone()),
             other @ (PoolState::Starting | PoolState::Failed(_) | PoolState::Closed) => {
                 return Health::bad(other.problem());
             }

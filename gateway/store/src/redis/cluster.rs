@@ -166,13 +166,13 @@ impl Cluster {
     }
 
     pub(super) fn health(&self) -> Health {
-        let ready = |warnings: Vec<_>| Health { warnings: texts(&warnings), ..Health::good() };
+        let ready = |warnings| Health { warnings, ..Health::good() };
         self.warnings().map_or_else(Health::bad, ready)
     }
 
     /// The cluster is ready while any primary is usable. Each unusable one gives a warning. The error says why it
     /// is not ready.
-    pub(super) fn warnings(&self) -> Result<Vec<StoreWarning>, String> {
+    fn warnings(&self) -> Result<Vec<StoreWarning>, String> {
         let state = self.inner.state();
         if state.closed {
             return Err("the store is closed".to_owned());
@@ -184,7 +184,7 @@ impl Cluster {
             let node = state.nodes.get(&primary);
             let health = node.map_or_else(|| Health::bad("not connected"), |node| node.health());
             usable += usize::from(health.ready);
-            warnings.extend(node.into_iter().flat_map(|node| node.warnings()));
+            warnings.extend(health.warnings);
             warnings.extend(health.problem.map(|problem| {
                 let slots = map.slots_of(Some(&primary));
                 StoreWarning::risk(format!(

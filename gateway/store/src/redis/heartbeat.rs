@@ -16,7 +16,7 @@ pub(super) const TAG_PREFIX: &str = "sign-";
 /// How many tags are tried. Together they cover every slot.
 const TAGS_MAX: u32 = 1 << 20;
 
-/// The heartbeat keys of one gateway, in the order of the result of [`crate::Store::sign`].
+/// The heartbeat keys of one gateway, in the order of the result of [`crate::Store::heartbeat`].
 #[derive(Debug, Default)]
 pub(super) struct HeartbeatShards(Vec<Shard>);
 

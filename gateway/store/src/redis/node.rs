@@ -40,7 +40,7 @@ use super::second_primary::SecondPrimary;
 use super::target::{Address, ServerOptions};
 use super::write_check::WriteCheck;
 use crate::backoff::ReconnectDelay;
-use crate::warning::{StoreWarning, texts};
+use crate::warning::StoreWarning;
 use crate::{Certainty, Error, ErrorKind, Health};
 
 /// The state of a node's connections.
@@ -398,24 +398,18 @@ impl Node {
     }
 
     pub(super) fn health(&self) -> Health {
-        if let Some(problem) = self.breaker_open(Instant::now()) {
-            return Health::bad(problem);
-        }
-        match &*self.state.borrow() {
+        let health = match &*self.state.borrow() {
             NodeState::Up(_, checked) => {
                 let health = checked.refusal.clone().map_or_else(Health::good, Health::bad);
-                Health { warnings: texts(&checked.warnings), ..health }
+                Health { warnings: checked.warnings.clone(), ..health }
             }
             NodeState::Starting => Health::bad(STARTING),
             NodeState::Down(problem) => Health::bad(problem.clone()),
             NodeState::Closed => Health::bad("the store is closed"),
-        }
-    }
-
-    pub(super) fn warnings(&self) -> Vec<StoreWarning> {
-        match &*self.state.borrow() {
-            NodeState::Up(_, checked) => checked.warnings.clone(),
-            NodeState::Starting | NodeState::Down(_) | NodeState::Closed => Vec::new(),
+        };
+        match self.breaker_open(Instant::now()) {
+            Some(problem) => Health { warnings: health.warnings, ..Health::bad(problem) },
+            None => health,
         }
     }
 

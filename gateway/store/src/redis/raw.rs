@@ -222,7 +222,7 @@ impl RawStore for RedisStore {
         Box::pin(self.scan_keys(self.keyspace.pattern() + "*", of_record_or_marker))
     }
 
-    fn memo_names(&self) -> StoreFuture<'_, Vec<String>> {
+    fn metadata_names(&self) -> StoreFuture<'_, Vec<String>> {
         Box::pin(
             self.scan_keys(self.keyspace.metadata("*"), |key| self.keyspace.metadata_name(key)),
         )

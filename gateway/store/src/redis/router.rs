@@ -18,7 +18,6 @@ use super::reply::{CallFailure, Redirect};
 use super::scripts::Scripts;
 use super::slots::slot_of;
 use super::target::{Address, Target, Topology};
-use crate::warning::StoreWarning;
 use crate::{Error, ErrorKind, Health};
 
 /// How many redirects a call follows without a delay. More mean that nodes disagree: after a
@@ -144,13 +143,6 @@ impl Router {
         match self {
             Self::Single(node) => node.health(),
             Self::Sharded(cluster) => cluster.health(),
-        }
-    }
-
-    pub(super) fn warnings(&self) -> Vec<StoreWarning> {
-        match self {
-            Self::Single(node) => node.warnings(),
-            Self::Sharded(cluster) => cluster.warnings().unwrap_or_default(),
         }
     }
 

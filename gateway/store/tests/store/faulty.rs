@@ -54,7 +54,7 @@ async fn each_fault_reports_the_right_certainty() {
         (Fault::LostAfter, Certainty::MaybeApplied, true),
     ] {
         let store = wrapped(FaultPlan::of([fault])).store;
-        let error = store.reserve(&id(1), reserve(1)).await.expect_err("a planned fault");
+        let error = store.reserve(&id(1), reserve(1), None).await.expect_err("a planned fault");
         assert_eq!(error.certainty(), certainty, "{fault:?}");
         let record = store.peek(&id(1)).await.expect("peeking is never disturbed");
         assert_eq!(record.is_some(), applied, "{fault:?}");
@@ -65,7 +65,7 @@ async fn each_fault_reports_the_right_certainty() {
 async fn a_call_whose_answer_was_lost_may_be_sent_again() {
     let plan = FaultPlan::of([Fault::LostAfter]);
     let store = wrapped(plan.clone()).store;
-    store.reserve(&id(1), reserve(1)).await.expect_err("its answer is lost");
+    store.reserve(&id(1), reserve(1), None).await.expect_err("its answer is lost");
     let claim = proceed(&store, &id(1), 1).await;
     plan.then([Fault::LostAfter, Fault::LostBefore]);
     for _ in 0..2 {

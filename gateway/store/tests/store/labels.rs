@@ -36,8 +36,8 @@ async fn a_full_redis_swaps_metadata_with_its_lifetime() {
     let server = RedisServer::start();
     let store = redis_store(redis_config(&server)).await;
     server.cli(&["CONFIG", "SET", "maxmemory", "1"]);
-    assert!(store.reserve(&id(1), reserve(1)).await.is_err());
-    assert!(store.swap_memo("lock", None, Some(vec![1]), 400 * DAY).await.expect("an answer"));
+    assert!(store.reserve(&id(1), reserve(1), None).await.is_err());
+    assert!(store.swap_metadata("lock", None, Some(vec![1]), 400 * DAY).await.expect("an answer"));
     let seconds: u64 = server.cli(&["TTL", "test:{memo-lock}"]).parse().expect("a number");
     assert_eq!(seconds.div_ceil(DAY.as_secs()), 400);
 }
@@ -95,7 +95,7 @@ async fn a_sealed_label_opens_only_with_its_key_at_its_identity() {
     let swapped = Label { digests: stored.secret.clone(), secret: stored.digests.clone() };
     for (n, label) in [(2, stored), (1, swapped), (3, label())] {
         inner.release(&id(n), oncegate_core::Release { owner, fence: None }).await.expect("free");
-        inner.reserve_labelled(&id(n), reserve(1), label).await.expect("a verdict");
+        inner.reserve(&id(n), reserve(1), Some(label)).await.expect("a verdict");
     }
     assert_eq!((read(&store, 1).await, read(&store, 2).await), (None, None));
     assert_eq!(read(&store, 3).await, Some(label()), "from before sealing");

@@ -63,7 +63,7 @@ async fn every_kind_of_record_goes_to_redis_and_back_with_its_expiry() {
         }
         assert_eq!(replayed(store, &id(1)).await, [7; 300]);
         assert_eq!(store.label(&id(2), reserve(1).owner).await.expect("read"), Some(label()));
-        let verdict = store.reserve(&id(3), reserve(2)).await;
+        let verdict = store.reserve(&id(3), reserve(2), None).await;
         assert!(matches!(verdict, Ok(ReserveVerdict::Expired { .. })), "{verdict:?}");
     }
     let expiry = |n, suffix| server.cli(&["PEXPIRETIME", &(redis_name(&id(n)) + suffix)]);

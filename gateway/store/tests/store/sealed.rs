@@ -10,7 +10,7 @@ use oncegate_core::*;
 use oncegate_store::conformance::Subject;
 use oncegate_store::{
     Clock, EmbeddedOptions, EmbeddedStore, Keyring, MemoryStore, RedisStore, ScanFilter,
-    SealedOptions, SealedStore, SealingKey, Store, UnsealedPolicy,
+    SealedOptions, SealedStore, SealingKey, Store, UnsealedPolicy, list_all,
 };
 use oncegate_test_support::redis::RedisServer;
 
@@ -142,7 +142,7 @@ mod on_disk {
 }
 
 async fn verdict_of(store: &dyn Store, n: u64, owner: u8) -> ReserveVerdict {
-    store.reserve(&id(n), reserve(owner)).await.expect("a verdict")
+    store.reserve(&id(n), reserve(owner), None).await.expect("a verdict")
 }
 
 fn is_unreadable(result: &ReserveVerdict) -> bool {
@@ -177,7 +177,7 @@ async fn old_records_open_after_a_rotation_and_not_without_their_key() {
     let unknown = verdict_of(&dropped, 1, 2).await;
     assert!(is_unreadable(&unknown), "{unknown:?}");
     let retry = Reserve { on_unknown: OnUnknown::Retry, ..reserve(2) };
-    let unknown = dropped.reserve(&id(1), retry).await.expect("a verdict");
+    let unknown = dropped.reserve(&id(1), retry, None).await.expect("a verdict");
     assert!(is_unreadable(&unknown), "never a run, also where retries may run: {unknown:?}");
     assert!(replays(&verdict_of(&dropped, 2, 2).await, b"under b"));
     assert!(replays(&verdict_of(&dropped, 3, 2).await, b"under b"));
@@ -213,7 +213,7 @@ async fn another_request_is_a_mismatch_under_every_key() {
     let other = Fingerprint { version: 1, digest: [0x77; 32] };
     for names in [&["a"][..], &["b", "a"]] {
         let event = Reserve { fingerprint: other, ..reserve(2) };
-        let result = sealed(&store, names).reserve(&id(1), event).await.expect("a verdict");
+        let result = sealed(&store, names).reserve(&id(1), event, None).await.expect("a verdict");
         assert_eq!(result, ReserveVerdict::Mismatch);
     }
 }
@@ -407,7 +407,7 @@ async fn operators_see_opened_records_and_can_settle_them() {
     let result = verdict_of(&sealing, 1, 2).await;
     let ReserveVerdict::Unknown { answer: Some(answer), .. } = result else { panic!("{result:?}") };
     assert_eq!(answer, ambiguous);
-    let listed = sealing.scan(10, ScanFilter::Unknown).await.expect("a list");
+    let listed = list_all(&sealing, 10, ScanFilter::Unknown).await.expect("a list");
     let [(_, record)] = &listed[..] else { panic!("{listed:?}") };
     assert!(matches!(&record.state, State::Unknown { answer: Some(a), .. } if *a == ambiguous));
     let blind = sealed(&store, &["b"]).peek(&id(1)).await.expect("seen").expect("there");

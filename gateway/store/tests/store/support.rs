@@ -177,7 +177,7 @@ pub(crate) async fn problem(config: RedisConfig) -> String {
         assert!(!health.ready, "it was taken as fit");
         let problem = health.problem.expect("an unready store says why");
         if problem != "not connected to Redis yet" {
-            let refused = store.reserve(&id(1), reserve(1)).await.expect_err("not ready");
+            let refused = store.reserve(&id(1), reserve(1), None).await.expect_err("not ready");
             assert_eq!(refused.kind(), ErrorKind::Unavailable);
             assert_eq!(refused.certainty(), Certainty::NotApplied);
             return problem;

@@ -75,8 +75,8 @@ impl Node {
 
     /// Resolves all unknown outcomes as completed, as an operator does. Returns how many records that were.
     pub(super) async fn resolve_unknown(&self) -> usize {
-        let scan = self.gateway.store.scan(usize::MAX, ScanFilter::Unknown);
-        let unknown = scan.await.expect("a store in memory");
+        let scan = self.gateway.store.list(None, usize::MAX, ScanFilter::Unknown);
+        let unknown = scan.await.expect("a store in memory").records;
         let completed = Found::Completed { status: 201, answer: None };
         let records = unknown.into_iter().map(|(id, record)| (id, record, completed.clone()));
 

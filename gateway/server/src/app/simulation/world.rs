@@ -394,14 +394,18 @@ impl<'a> World<'a> {
     pub(super) async fn pass(&mut self, span: Seconds) {
         self.clock.pass(Duration::from_secs(span));
         tokio::time::advance(Duration::from_secs(span.min(MINUTE))).await;
-        let stored =
-            self.store.memo(POLICY_HISTORY).await.expect("a store in memory").expect("a history");
+        let stored = self
+            .store
+            .metadata(POLICY_HISTORY)
+            .await
+            .expect("a store in memory")
+            .expect("a history");
         let mut history: Value = serde_json::from_slice(&stored).expect("JSON");
         for member in &self.members {
             history["sets"][&member.node.rule_set]["used"] = clock::seconds().into();
         }
         let written =
-            self.store.put_memo(POLICY_HISTORY, history.to_string().into_bytes(), HISTORY_KEPT);
+            self.store.put_metadata(POLICY_HISTORY, history.to_string().into_bytes(), HISTORY_KEPT);
         written.await.expect("a store in memory");
         for member in &self.members {
             member.node.gateway.fleet.history.write_policies().await;

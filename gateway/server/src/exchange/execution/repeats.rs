@@ -105,7 +105,7 @@ fn may_postpone(context: &Context) -> bool {
 pub(crate) async fn recall(keyed: &mut Keyed) {
     let context = &keyed.buffered.context;
     let name = name(context, &keyed.plan.primary.scope, &keyed.buffered.view);
-    let stored = bounded(context, context.gateway.store.memo(&name)).await.flatten();
+    let stored = bounded(context, context.gateway.store.metadata(&name)).await.flatten();
     let seen = Deliveries::parse(&stored.unwrap_or_default());
     keyed.deliveries = Some(Box::new(Recalled { name, seen }));
 }

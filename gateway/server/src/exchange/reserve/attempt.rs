@@ -344,7 +344,7 @@ impl<'a> Attempt<'a> {
         let mut may_be_applied = false;
         let result = loop {
             let label = self.label.to_stored();
-            let error = match store.reserve_labelled(&identity, event.clone(), label).await {
+            let error = match store.reserve(&identity, event.clone(), Some(label)).await {
                 Ok(verdict) => break Ok(verdict),
                 Err(error) => error,
             };

@@ -127,7 +127,7 @@ async fn foreign_record_with(
         refuse_for: Duration::ZERO,
         on_unknown: oncegate_core::OnUnknown::Hold,
     };
-    let verdict = gateway.store.reserve(&identity, event).await.expect("a verdict");
+    let verdict = gateway.store.reserve(&identity, event, None).await.expect("a verdict");
     let ReserveVerdict::Proceed { fence, .. } = verdict else { panic!("{verdict:?}") };
     let Some(ending) = ending else { return };
     let claim = Claim { owner, fence };
@@ -176,7 +176,7 @@ async fn a_key_whose_request_was_never_sent_is_freed_after_a_long_outage() {
 
 async fn put_mark(gateway: &Gateway, stage: Stage) {
     let text = Mark { stage, ..Mark::default() }.to_bytes();
-    gateway.store.put_memo(&mark::name(0), text, RETENTION).await.expect("marked");
+    gateway.store.put_metadata(&mark::name(0), text, RETENTION).await.expect("marked");
 }
 
 #[tokio::test(start_paused = true)]

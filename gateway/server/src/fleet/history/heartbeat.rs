@@ -43,7 +43,7 @@ impl Heartbeats {
     /// store are affected.
     pub(super) async fn send(&mut self, handle: &Handle) -> Option<(Vec<Loss>, bool)> {
         self.number += 1;
-        let found = handle.store.sign(&handle.id, self.number).await.ok()?;
+        let found = handle.store.heartbeat(&handle.id, self.number).await.ok()?;
         let at = Instant::now();
         self.last.resize(found.len(), None);
         let mut losses = Vec::new();

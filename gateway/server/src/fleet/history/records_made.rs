@@ -14,7 +14,7 @@ use crate::rules::record_watch::RecordWatch;
 
 /// A missing or unreadable value counts as incomplete.
 pub(super) async fn load(store: &MeteredStore, set: &str) -> Result<RecordsMade, Error> {
-    let text = store.memo(&name_of(set)).await?;
+    let text = store.metadata(&name_of(set)).await?;
     Ok(parse(text.as_deref()).unwrap_or_default())
 }
 

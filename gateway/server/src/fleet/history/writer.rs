@@ -48,7 +48,7 @@ pub(crate) async fn load(store: &MeteredStore) -> Result<Option<StoredHistory>, 
     let Some(history) = read(store).await? else { return Ok(None) };
     let mut rules = Vec::new();
     for (set, used) in &history.sets {
-        let text = store.memo(&rules_of(set)).await?;
+        let text = store.metadata(&rules_of(set)).await?;
         match text.map(|text| serde_json::from_slice::<RuleSet>(&text)) {
             Some(Ok(written)) => {
                 let made = records_made::load(store, set).await?;
@@ -64,7 +64,7 @@ pub(crate) async fn load(store: &MeteredStore) -> Result<Option<StoredHistory>, 
 }
 
 pub(super) async fn read(store: &MeteredStore) -> Result<Option<PolicyHistory>, Error> {
-    let text = store.memo(POLICY_HISTORY).await?;
+    let text = store.metadata(POLICY_HISTORY).await?;
     Ok(text.and_then(|text| parse(&text)))
 }
 
@@ -150,7 +150,7 @@ impl HistoryWriter {
         self.scopes.retain(|set, _| history.sets.contains_key(set));
         for set in history.sets.keys() {
             if !self.scopes.contains_key(set) {
-                let text = store.memo(&rules_of(set)).await?.unwrap_or_default();
+                let text = store.metadata(&rules_of(set)).await?.unwrap_or_default();
                 let rules = serde_json::from_slice::<RuleSet>(&text);
                 self.scopes
                     .insert(set.clone(), rules.map(|rules| rules.scopes()).unwrap_or_default());
@@ -206,7 +206,7 @@ impl OwnRuleSet {
             return Ok(());
         }
         if self.text.len() <= RULES_BYTES_MAX {
-            store.put_memo(&rules_of(&self.set), self.text.clone(), self.kept).await?;
+            store.put_metadata(&rules_of(&self.set), self.text.clone(), self.kept).await?;
         } else if self.written.is_none() {
             tracing::warn!(
                 bytes = self.text.len(),
@@ -233,11 +233,11 @@ impl OwnRuleSet {
             history.begin(&self.set);
         }
         history.mark_used(&self.set, &self.secrets, clock::seconds());
-        // `put_memo` returns the value that it has replaced. If another gateway has added something to that
+        // `put_metadata` returns the value that it has replaced. If another gateway has added something to that
         // value meanwhile, merge it in and write again.
         for _ in 0..MERGES_MAX {
             let text = serde_json::to_vec(&history).unwrap_or_default();
-            let replaced = store.put_memo(POLICY_HISTORY, text, HISTORY_KEPT).await?;
+            let replaced = store.put_metadata(POLICY_HISTORY, text, HISTORY_KEPT).await?;
             let theirs = replaced.and_then(|text| parse(&text));
             if !theirs.is_some_and(|theirs| history.merge(theirs)) {
                 break;

@@ -107,6 +107,6 @@ impl Differences {
 }
 
 async fn read(handle: &Handle, name: &str) -> Option<Profile> {
-    let text = handle.store.memo(&profile_name(name)).await.ok()??;
+    let text = handle.store.metadata(&profile_name(name)).await.ok()??;
     handle.blocking_pool.run(async move { serde_json::from_slice(&text).ok() }).await
 }

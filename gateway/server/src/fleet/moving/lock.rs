@@ -38,7 +38,7 @@ impl<'a> MoveLock<'a> {
             let sent = Instant::now();
             let time = side.time().await?;
             // An embedded store is open in one process only, so its holder has ended.
-            let holder = if side.is_shared { None } else { side.memo(MOVE_LOCK).await? };
+            let holder = if side.is_shared { None } else { side.metadata(MOVE_LOCK).await? };
             if side.call(lock.take_from(holder)).await? {
                 return Ok(Self { side, lock, renewed: Mutex::new((sent, time)) });
             }
@@ -85,6 +85,6 @@ impl<'a> MoveLock<'a> {
 
     /// Whether `other` has this lock too, and so is the same store under another address.
     pub(super) async fn is_in(&self, other: &Side) -> Result<bool> {
-        Ok(other.memo(MOVE_LOCK).await? == self.lock.token())
+        Ok(other.metadata(MOVE_LOCK).await? == self.lock.token())
     }
 }

@@ -19,7 +19,7 @@ pub(super) struct Marks<'a> {
 
 impl<'a> Marks<'a> {
     pub(super) async fn read(side: &'a Side) -> Result<Self> {
-        let reads = (0..COPIES).map(|copy| async move { side.memo(&name(copy)).await });
+        let reads = (0..COPIES).map(|copy| async move { side.metadata(&name(copy)).await });
         Ok(Self { side, copies: try_join_all(reads).await? })
     }
 
@@ -44,7 +44,7 @@ impl<'a> Marks<'a> {
         let side = self.side;
         let text = mark.map(Mark::to_bytes);
         let before = self.copies.first().cloned().flatten();
-        if !side.call(side.store.swap_memo(&name(0), before, text.clone(), FOR_GOOD)).await? {
+        if !side.call(side.store.swap_metadata(&name(0), before, text.clone(), FOR_GOOD)).await? {
             refuse!("another command has changed the mark of {side}");
         }
         let write = async |copy| side.change(&name(copy), FOR_GOOD, |_| text.clone()).await;

@@ -1,6 +1,6 @@
 //! Copies everything but the records for `oncegate store copy`: the ledger (hourly counts) and the metadata.
 //!
-//! All metadata is copied, also values that this release does not know. [`MemoKind`] lists the exceptions,
+//! All metadata is copied, also values that this release does not know. [`MetadataKind`] lists the exceptions,
 //! which describe one store or its gateways, or follow from its records. They would mislead the gateways on the
 //! target, which make their own.
 
@@ -12,7 +12,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use oncegate_rules::stored::RuleSet;
 use oncegate_rules::stored::policy_history::PolicyHistory;
 use oncegate_store::metadata_names::{NAMESPACE, POLICY_HISTORY, RULES_PREFIX};
-use oncegate_store::{BACKUP_MEMO, LEDGER_HOURS, LedgerPage, MemoKind};
+use oncegate_store::{BACKUP_METADATA, LEDGER_HOURS, LedgerPage, MetadataKind};
 use tokio::try_join;
 
 use super::lock::MoveLock;
@@ -24,7 +24,7 @@ const PAGES_AT_ONCE: usize = 64;
 const MICROS_PER_SECOND: u64 = 1_000_000;
 
 async fn history(side: &Side) -> Result<Option<PolicyHistory>> {
-    Ok(side.memo(POLICY_HISTORY).await?.and_then(|text| serde_json::from_slice(&text).ok()))
+    Ok(side.metadata(POLICY_HISTORY).await?.and_then(|text| serde_json::from_slice(&text).ok()))
 }
 
 /// See [`crate::records::mark::Mark::origin`].
@@ -34,7 +34,7 @@ pub(super) async fn origin(side: &Side) -> Result<Option<u64>> {
 
 /// Whether this is a backup that no gateway has been started on.
 pub(super) async fn is_backup(side: &Side) -> Result<bool> {
-    Ok(side.memo(BACKUP_MEMO).await?.is_some())
+    Ok(side.metadata(BACKUP_METADATA).await?.is_some())
 }
 
 /// Whether the last gateway that used the store was one that ignores marks.
@@ -51,7 +51,7 @@ pub(super) async fn copy_history(source: &Side, target: &Side) -> Result<()> {
     };
     let mut history = history(source).await?;
     for set in history.iter().flat_map(|history| history.sets.keys()) {
-        let Some(text) = source.memo(&rules_of(set)).await? else { continue };
+        let Some(text) = source.metadata(&rules_of(set)).await? else { continue };
         let rules = serde_json::from_slice::<RuleSet>(&text);
         let kept =
             rules.map_or(HISTORY_KEPT, |rules| rules.known_for().saturating_add(RULES_LONGER));
@@ -76,13 +76,15 @@ pub(super) async fn copy_history(source: &Side, target: &Side) -> Result<()> {
 /// Gives the target the source's values that belong to the records, and no others. Call it late in a pass:
 /// gateways write such values also while their store is being moved.
 pub(super) async fn copy_others(source: &Side, target: &Side, lock: &MoveLock<'_>) -> Result<()> {
-    let (source_names, target_names) =
-        try_join!(source.call(source.store.memo_names()), target.call(target.store.memo_names()))?;
+    let (source_names, target_names) = try_join!(
+        source.call(source.store.metadata_names()),
+        target.call(target.store.metadata_names())
+    )?;
     let is_history = |name: &str| name == POLICY_HISTORY || name.starts_with(RULES_PREFIX);
     let mut names: BTreeSet<String> = source_names.into_iter().chain(target_names).collect();
-    names.retain(|name| MemoKind::of(name) == MemoKind::OfRecords && !is_history(name));
+    names.retain(|name| MetadataKind::of(name) == MetadataKind::OfRecords && !is_history(name));
     for name in names {
-        let text = source.memo(&name).await?;
+        let text = source.metadata(&name).await?;
         lock.keep().await?;
         // Its own lifetime is not known. No record is kept for longer than this.
         target.change(&name, HISTORY_KEPT, |_| text.clone()).await?;
@@ -124,9 +126,9 @@ mod tests {
     #[test]
     fn what_describes_one_store_or_its_gateways_is_not_copied() {
         let marks = (0..mark::COPIES).map(mark::name);
-        for name in marks.chain([MOVE_LOCK, NAMESPACE, BACKUP_MEMO].map(str::to_owned)) {
-            assert_eq!(MemoKind::of(&name), MemoKind::OfStore, "{name}");
+        for name in marks.chain([MOVE_LOCK, NAMESPACE, BACKUP_METADATA].map(str::to_owned)) {
+            assert_eq!(MetadataKind::of(&name), MetadataKind::OfStore, "{name}");
         }
-        assert_eq!([MEMBER_LIST, UNKNOWN_HEAD].map(MemoKind::of), [MemoKind::Rebuilt; 2]);
+        assert_eq!([MEMBER_LIST, UNKNOWN_HEAD].map(MetadataKind::of), [MetadataKind::Rebuilt; 2]);
     }
 }

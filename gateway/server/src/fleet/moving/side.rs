@@ -49,7 +49,7 @@ pub(super) use refuse;
 impl Side {
     /// The namespace of the gateway that used an embedded store last. Version 0.2.0 does not note it.
     pub async fn noted_namespace(&self) -> Result<Option<String>> {
-        let text = self.memo(NAMESPACE).await?;
+        let text = self.metadata(NAMESPACE).await?;
         Ok(text.map(|text| String::from_utf8_lossy(&text).into_owned()))
     }
 
@@ -77,8 +77,8 @@ impl Side {
         self.call(self.store.identities()).await
     }
 
-    pub(super) async fn memo(&self, name: &str) -> Result<Option<Vec<u8>>> {
-        self.call(self.store.memo(name)).await
+    pub(super) async fn metadata(&self, name: &str) -> Result<Option<Vec<u8>>> {
+        self.call(self.store.metadata(name)).await
     }
 
     /// Changes a metadata value that others may write too. This works on a full store.

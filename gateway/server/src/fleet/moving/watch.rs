@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use oncegate_store::metadata_names::NAMESPACE;
-use oncegate_store::{BACKUP_MEMO, Error};
+use oncegate_store::{BACKUP_METADATA, Error};
 use tokio_util::sync::CancellationToken;
 
 use crate::base::periodic;
@@ -37,7 +37,7 @@ pub(crate) async fn begin(handle: &Handle) {
 /// namespace, and that the store is no longer an unused backup.
 async fn describe_store(handle: &Handle) -> Result<(), Error> {
     let namespace = Some(handle.namespace.clone().into_bytes());
-    for (name, value) in [(NAMESPACE, namespace), (BACKUP_MEMO, None)] {
+    for (name, value) in [(NAMESPACE, namespace), (BACKUP_METADATA, None)] {
         let mut update = Update::new(&handle.store, name);
         if update.read().await? != value.as_deref() {
             update.write(value, FOR_GOOD).await?;

@@ -1,4 +1,4 @@
-//! Metadata: named values that are stored beside the records. See [`crate::Store::memo`].
+//! Metadata: named values that are stored beside the records. See [`crate::Store::metadata`].
 //!
 //! ```text
 //! meta:     "memo", name        → expiry time (8 bytes), then the value

@@ -104,9 +104,9 @@ async fn a_backup_works_as_an_independent_store() {
     // A write to the original does not reach the backup.
     store.finish(&id(1), finish(running, b"only here")).await.expect("stored");
     let copy = EmbeddedStore::open(&to, options()).await.expect("a store");
-    let result = copy.reserve(&id(1), support::calls::reserve(2)).await.expect("a verdict");
+    let result = copy.reserve(&id(1), support::calls::reserve(2), None).await.expect("a verdict");
     assert!(matches!(result, ReserveVerdict::Busy { .. }), "{result:?}");
-    let result = copy.reserve(&id(3), support::calls::reserve(2)).await.expect("a verdict");
+    let result = copy.reserve(&id(3), support::calls::reserve(2), None).await.expect("a verdict");
     assert!(matches!(result, ReserveVerdict::Unknown { .. }), "still unreadable: {result:?}");
     let later = proceed(&copy, &id(4), 1).await;
     assert!(later.fence >= running.fence, "fences rise over a restore as well");

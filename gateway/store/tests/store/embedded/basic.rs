@@ -25,7 +25,7 @@ async fn open(path: &Path, clock: &Clock) -> EmbeddedStore {
 async fn records_are_there_after_closing_and_opening() {
     let (dir, clock) = (tempfile::tempdir().expect("a directory"), support::clock());
     let store = open(dir.path(), &clock).await;
-    assert!(store.health().warnings[0].contains("new and empty"), "{:?}", store.health());
+    assert!(store.health().warnings[0].text.contains("new and empty"), "{:?}", store.health());
     let claim = proceed(&store, &id(1), 1).await;
     store.finish(&id(1), finish(claim, b"done")).await.expect("stored");
     proceed(&store, &id(2), 1).await;
@@ -34,7 +34,7 @@ async fn records_are_there_after_closing_and_opening() {
     let store = open(dir.path(), &clock).await;
     assert!(store.health().warnings.is_empty(), "{:?}", store.health());
     assert_eq!(replayed(&store, &id(1)).await, b"done");
-    let result = store.reserve(&id(2), reserve(2)).await.expect("a verdict");
+    let result = store.reserve(&id(2), reserve(2), None).await.expect("a verdict");
     assert!(matches!(result, ReserveVerdict::Busy { .. }), "{result:?}");
 }
 
@@ -92,7 +92,7 @@ async fn time_does_not_go_back_over_a_restart() {
     let store = open(dir.path(), &early).await;
     let after = proceed(&store, &id(2), 1).await;
     assert!(after.fence >= before.fence, "{after:?} after {before:?}");
-    let result = store.reserve(&id(1), reserve(2)).await.expect("a verdict");
+    let result = store.reserve(&id(1), reserve(2), None).await.expect("a verdict");
     assert!(matches!(result, ReserveVerdict::Busy { lease_left, .. } if lease_left <= LEASE));
 }
 
@@ -142,7 +142,7 @@ async fn the_sweep_keeps_unreadable_records() {
         clock.pass(Duration::from_secs(2 * 24 * 60 * 60));
         assert_eq!(store.sweep().await.expect("swept"), 1);
     }
-    let result = store.reserve(&id(1), reserve(1)).await.expect("a verdict");
+    let result = store.reserve(&id(1), reserve(1), None).await.expect("a verdict");
     assert!(matches!(result, ReserveVerdict::Unknown { reason: UnknownReason::Unreadable, .. }));
     // After it is resolved and reused, the key expires normally.
     let never =
@@ -159,7 +159,7 @@ async fn a_full_queue_refuses_at_once_and_without_effect() {
     let options = EmbeddedOptions { queue_max: 2, ..EmbeddedOptions::default() };
     let store = EmbeddedStore::open(dir.path(), options).await.expect("a store");
     let ids: Vec<Identity> = (0..500).map(id).collect();
-    let result = join_all(ids.iter().map(|id| store.reserve(id, reserve(1)))).await;
+    let result = join_all(ids.iter().map(|id| store.reserve(id, reserve(1), None))).await;
     for (id, result) in ids.iter().zip(result) {
         let kept = store.peek(id).await.expect("a look").is_some();
         match result {
@@ -182,11 +182,11 @@ async fn one_batch_sees_its_own_changes_in_order() {
     for round in 0..50 {
         let (a, b) = (id(round), id(round + 1000));
         let result = futures::join!(
-            store.reserve(&a, reserve(1)),
-            store.reserve(&a, reserve(2)),
-            store.reserve(&b, reserve(1)),
+            store.reserve(&a, reserve(1), None),
+            store.reserve(&a, reserve(2), None),
+            store.reserve(&b, reserve(1), None),
             store.release(&a, Release { owner: OwnerToken([1; 16]), fence: None }),
-            store.reserve(&a, reserve(3)),
+            store.reserve(&a, reserve(3), None),
         );
         assert!(matches!(result.0, Ok(ReserveVerdict::Proceed { .. })), "{result:?}");
         assert!(matches!(result.1, Ok(ReserveVerdict::Busy { .. })), "{result:?}");

@@ -95,7 +95,7 @@ async fn attempt(image: &Path, what: &str, outcomes: &mut Outcomes, damage: impl
     };
     let mut failed = false;
     for n in 0..FINISHED + RUNNING {
-        match store.reserve(&id(n), reserve(9)).await {
+        match store.reserve(&id(n), reserve(9), None).await {
             Ok(ReserveVerdict::Replay { answer, .. }) => {
                 assert!(n < FINISHED && answer.body == body(n), "{what}: another answer for {n}");
             }
@@ -294,10 +294,10 @@ async fn fault_n5_a_table_damaged_under_a_running_store_fails_calls_and_frees_no
         let dir = tempdir();
         copy(image.path(), dir.path());
         let store = EmbeddedStore::open(dir.path(), options.clone()).await.expect("unchecked");
-        assert!(store.health().warnings.iter().any(|message| message.contains("not checked")));
+        assert!(store.health().warnings.iter().any(|warning| warning.text.contains("not checked")));
         alter_in_place(&dir.path().join(name));
         for n in 0..FINISHED {
-            match store.reserve(&id(n), reserve(9)).await {
+            match store.reserve(&id(n), reserve(9), None).await {
                 Ok(ReserveVerdict::Replay { answer, .. }) => assert_eq!(answer.body, body(n)),
                 Err(error) => {
                     assert_eq!(error.kind(), ErrorKind::Corrupt, "{error:?}");
@@ -333,7 +333,7 @@ async fn fault_n5_a_start_that_was_cut_short_is_begun_again() {
     // The state before the last step of creating a store.
     fs::write(dir.path().join("format"), "oncegate store, being made").expect("written");
     let store = EmbeddedStore::open(dir.path(), small()).await.expect("a store");
-    assert!(store.health().warnings[0].contains("new and empty"));
+    assert!(store.health().warnings[0].text.contains("new and empty"));
     let claim = proceed(&store, &id(1), 1).await;
     store.finish(&id(1), finish(claim, b"done")).await.expect("stored");
     assert_eq!(replayed(&store, &id(1)).await, b"done");

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use oncegate_core::*;
 use oncegate_store::{
-    Certainty, Clock, EmbeddedOptions, EmbeddedStore, ErrorKind, ScanFilter, Store,
+    Certainty, Clock, EmbeddedOptions, EmbeddedStore, ErrorKind, ScanFilter, Store, list_all,
 };
 
 use super::disk_full::assert_stopped;
@@ -58,7 +58,7 @@ async fn claim_until_full(path: &Path) {
     let store = EmbeddedStore::open(path, EmbeddedOptions::default()).await.expect("a store");
     let mut n = 0;
     let first = loop {
-        match store.reserve(&id(n), reserve(1)).await {
+        match store.reserve(&id(n), reserve(1), None).await {
             Ok(_) => report("reserved", n),
             Err(error) => break error,
         }
@@ -68,7 +68,7 @@ async fn claim_until_full(path: &Path) {
     assert_eq!(first.kind(), ErrorKind::Refused, "{first:?}");
     assert!(first.to_string().contains("full"), "{first}");
     for id in [id(0), id(n + 1)] {
-        let later = store.reserve(&id, reserve(2)).await.expect_err("it takes no more");
+        let later = store.reserve(&id, reserve(2), None).await.expect_err("it takes no more");
         assert_eq!(later.certainty(), Certainty::NotApplied, "{later:?}");
         assert!(later.to_string().contains("full"), "{later}");
     }
@@ -178,7 +178,7 @@ impl Acknowledged {
             if self.finished.contains(n) {
                 assert_eq!(replayed(&store, &id(*n)).await, vec![*n as u8; 1024], "{what}: {n}");
             } else {
-                let verdict = store.reserve(&id(*n), reserve(2)).await.expect("a verdict");
+                let verdict = store.reserve(&id(*n), reserve(2), None).await.expect("a verdict");
                 assert!(
                     !matches!(verdict, ReserveVerdict::Proceed { .. }),
                     "{what}: {n}: {verdict:?}"
@@ -190,7 +190,7 @@ impl Acknowledged {
         for keys in keys.chunks(256) {
             futures::future::join_all(keys.iter().map(|n| check_key(n))).await;
         }
-        let all = store.scan(usize::MAX, ScanFilter::All).await.expect("readable");
+        let all = list_all(&store, usize::MAX, ScanFilter::All).await.expect("readable");
         for (id, record) in all {
             if let State::Completed { answer, .. } = &record.state {
                 assert_eq!(answer.body, vec![id.0[7]; 1024], "{what}");
@@ -349,7 +349,7 @@ async fn fault_n4_disk_full_at_claim_refuses_and_loses_nothing() {
     let store = EmbeddedStore::open(dir.path(), EmbeddedOptions::default()).await;
     let store = store.expect("a store");
     // The failed write may or may not be there. A retry gets a verdict in both cases.
-    store.reserve(&id(refused), reserve(1)).await.expect("a verdict");
+    store.reserve(&id(refused), reserve(1), None).await.expect("a verdict");
     proceed(&store, &id(refused + 1000), 1).await;
 }
 

@@ -24,7 +24,7 @@ pub(super) async fn assert_refuses_and_recovers(
     let mut keys = 1000..2000;
     let refused = loop {
         let key = id(keys.next().expect("it is refused long before"));
-        if let Err(error) = store.reserve(&key, reserve(1)).await {
+        if let Err(error) = store.reserve(&key, reserve(1), None).await {
             break error;
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
@@ -35,7 +35,7 @@ pub(super) async fn assert_refuses_and_recovers(
     store.finish(&id(0), finish(running, b"with what is left")).await.expect("stored");
     free();
     for key in keys {
-        match store.reserve(&id(key), reserve(1)).await {
+        match store.reserve(&id(key), reserve(1), None).await {
             Ok(result) => {
                 assert!(matches!(result, ReserveVerdict::Proceed { .. }), "{result:?}");
                 break;

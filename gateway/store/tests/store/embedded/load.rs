@@ -55,7 +55,7 @@ async fn fault_n6_records_stay_right_through_flushes_and_compactions() {
             for round in 0..ROUNDS {
                 for n in (0..KEYS).map(|key| task * KEYS + key) {
                     let claim = proceed(&*store, &id(n), round as u8).await;
-                    let result = store.reserve(&id(n), reserve(99)).await.expect("a verdict");
+                    let result = store.reserve(&id(n), reserve(99), None).await.expect("a verdict");
                     assert!(matches!(result, ReserveVerdict::Busy { .. }), "{n}: {result:?}");
                     if round + 1 < ROUNDS && n % 2 == 0 {
                         let release = Release { owner: claim.owner, fence: Some(claim.fence) };
@@ -121,11 +121,11 @@ async fn fault_n7_a_sweep_and_reservations_at_the_moment_of_expiry_let_one_proce
         let end = RETENTION - Duration::from_micros(u64::from(early));
         clock.pass(end);
         let result = tokio::join!(
-            store.reserve(&id, reserve(1)),
+            store.reserve(&id, reserve(1), None),
             store.sweep(),
-            store.reserve(&id, reserve(2)),
+            store.reserve(&id, reserve(2), None),
             store.sweep(),
-            store.reserve(&id, reserve(3)),
+            store.reserve(&id, reserve(3), None),
         );
         let verdicts = [result.0, result.2, result.4].map(|result| result.expect("a verdict"));
         let proceeded: Vec<_> = verdicts
@@ -165,7 +165,7 @@ async fn fault_m4_a_disk_that_is_nearly_full_refuses_claims_and_ends_what_runs()
     let running = proceed(&store, &id(1), 1).await;
     let released = proceed(&store, &id(2), 1).await;
     space.set((1 << 20) - 1);
-    let error = store.reserve(&id(3), reserve(1)).await.expect_err("no room");
+    let error = store.reserve(&id(3), reserve(1), None).await.expect_err("no room");
     assert_eq!((error.kind(), error.certainty()), (ErrorKind::Refused, Certainty::NotApplied));
     assert!(error.to_string().contains("disk is full"), "{error}");
     assert!(error.to_string().contains(&dir.path().display().to_string()), "{error}");

@@ -43,7 +43,7 @@ fn body(n: u64) -> Vec<u8> {
 /// Executes operations until the store refuses one. Returns its number and the error.
 async fn until_refused(store: &EmbeddedStore, from: u64) -> (u64, Error) {
     for n in from.. {
-        let fence = match store.reserve(&id(n), reserve(1)).await {
+        let fence = match store.reserve(&id(n), reserve(1), None).await {
             Ok(ReserveVerdict::Proceed { fence, .. }) => fence,
             Ok(other) => panic!("{other:?}"),
             Err(error) => return (n, error),
@@ -141,7 +141,7 @@ async fn fault_m4_a_full_file_system_refuses_first_then_stops_and_loses_nothing(
     let (mut reserved, mut finished) = (Vec::new(), Vec::new());
     let mut error = None;
     for n in 10..1000 {
-        let claim = match store.reserve(&id(n), reserve(1)).await {
+        let claim = match store.reserve(&id(n), reserve(1), None).await {
             Ok(ReserveVerdict::Proceed { fence, .. }) => {
                 Claim { owner: OwnerToken([1; 16]), fence }
             }
@@ -163,7 +163,7 @@ async fn fault_m4_a_full_file_system_refuses_first_then_stops_and_loses_nothing(
     let error = error.expect("the disk is full");
     assert_eq!(error.certainty(), Certainty::MaybeApplied, "{error:?}");
     assert_stopped(&store);
-    let later = store.reserve(&id(5000), reserve(1)).await.expect_err("it has stopped");
+    let later = store.reserve(&id(5000), reserve(1), None).await.expect_err("it has stopped");
     assert_eq!(later.certainty(), Certainty::NotApplied, "{later:?}");
     store.close().await;
     tmpfs.free();
@@ -173,7 +173,7 @@ async fn fault_m4_a_full_file_system_refuses_first_then_stops_and_loses_nothing(
         assert_eq!(replayed(&store, &id(*n)).await, [*n as u8; 1024]);
     }
     for n in &reserved {
-        let result = store.reserve(&id(*n), reserve(2)).await.expect("a verdict");
+        let result = store.reserve(&id(*n), reserve(2), None).await.expect("a verdict");
         assert!(!matches!(result, ReserveVerdict::Proceed { .. }), "{n}: {result:?}");
     }
     assert_eq!(replayed(&store, &id(0)).await, b"with what is left");
@@ -191,6 +191,6 @@ async fn a_full_store_that_was_deleted_does_not_reopen_empty() {
     tmpfs.resize("400m");
     let is_gone = |why: &String| why.contains("was deleted");
     until("the report", async || store.health().problem.filter(is_gone)).await;
-    store.reserve(&id(0), reserve(2)).await.expect_err("its record is gone");
+    store.reserve(&id(0), reserve(2), None).await.expect_err("its record is gone");
     store.close().await;
 }

@@ -214,7 +214,7 @@ async fn a_corrupt_last_write_looks_interrupted_if_its_commit_marker_is_lost() {
     journal[at] ^= 1;
     let dir = disk(last, &journal, &before.commit_marker());
     let store = open(dir.path()).await.expect("nothing tells them apart");
-    let result = store.reserve(&id(WRITES / 2 - 1), reserve(2)).await.expect("a verdict");
+    let result = store.reserve(&id(WRITES / 2 - 1), reserve(2), None).await.expect("a verdict");
     assert!(matches!(result, ReserveVerdict::Busy { .. }), "its answer is gone: {result:?}");
     // With the commit marker, the corruption is detected.
     let dir = disk(last, &journal, &last.commit_marker());

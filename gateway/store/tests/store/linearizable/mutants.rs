@@ -81,7 +81,7 @@ impl BuggyStore {
     async fn catch_up(&self) -> Result<(), Error> {
         let reservation = self.late_reservation.lock().take();
         if let Some((id, event)) = reservation {
-            self.inner.reserve(&id, event).await?;
+            self.inner.reserve(&id, event, None).await?;
         }
         let ending = self.late_ending.lock().take();
         if let Some((id, event)) = ending {
@@ -108,7 +108,7 @@ impl BuggyStore {
         {
             return Ok(verdict);
         }
-        let verdict = self.inner.reserve(id, event.clone()).await?;
+        let verdict = self.inner.reserve(id, event.clone(), None).await?;
         *self.kept.lock() = Some((*id, verdict.clone()));
         if self.triggers(Bug::DuplicatesReservations) {
             *self.late_reservation.lock() = Some((*id, event));
@@ -136,20 +136,15 @@ impl BuggyStore {
     }
 }
 
-#[deny(clippy::missing_trait_methods)]
 impl Store for BuggyStore {
-    fn reserve<'a>(&'a self, id: &'a Identity, event: Reserve) -> StoreFuture<'a, ReserveVerdict> {
-        Box::pin(self.reserve_wrongly(id, event))
-    }
-
     /// The histories have no labels.
-    fn reserve_labelled<'a>(
+    fn reserve<'a>(
         &'a self,
         id: &'a Identity,
         event: Reserve,
-        _label: Label,
+        _label: Option<Label>,
     ) -> StoreFuture<'a, ReserveVerdict> {
-        self.reserve(id, event)
+        Box::pin(self.reserve_wrongly(id, event))
     }
 
     fn finish<'a>(&'a self, id: &'a Identity, event: Finish) -> StoreFuture<'a, FinishVerdict> {
@@ -194,8 +189,8 @@ impl Store for BuggyStore {
     }
 
     forward! { self, &*self.inner =>
-        label, erase, dispatch, renew, reassert, resolve, scan, list, watch, publish, subscribe,
-        note, noted, memo, put_memo, swap_memo, sign, reconnects, health, close,
+        label, erase, dispatch, renew, reassert, resolve, list, watch, publish, subscribe,
+        note, noted, metadata, put_metadata, swap_metadata, heartbeat, reconnects, health, close,
     }
 }
 

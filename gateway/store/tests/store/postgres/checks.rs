@@ -19,7 +19,7 @@ fn both(first: &Postgres, second: &Postgres) -> String {
 async fn settings_that_lose_commits_are_refused_unless_they_are_accepted() {
     let server = Postgres::with_settings(&[]);
     let running = open(config(&server)).await;
-    assert_eq!(running.health().warnings, [""; 0]);
+    assert_eq!(running.health().warnings, []);
     for (change, undo, cause) in [
         ("ALTER SYSTEM SET fsync = off", "ALTER SYSTEM RESET ALL", "fsync = off"),
         (
@@ -36,7 +36,7 @@ async fn settings_that_lose_commits_are_refused_unless_they_are_accepted() {
         server.sql(change);
         server.sql("SELECT pg_reload_conf()");
         until(cause, async || running.health().problem.filter(|why| why.contains(cause))).await;
-        let refused = running.reserve(&id(1), reserve(1)).await.expect_err("not ready");
+        let refused = running.reserve(&id(1), reserve(1), None).await.expect_err("not ready");
         assert_eq!(refused.certainty(), Certainty::NotApplied);
         assert!(problem(config(&server)).await.contains("store.allow_volatile"));
         until_warned(
@@ -57,7 +57,7 @@ async fn a_standby_is_refused_and_an_asynchronous_one_draws_a_warning() {
     proceed(&store, &id(1), 1).await;
     until_warned(&store, "only asynchronous standbys").await;
     let declared = open(PostgresConfig { durable: true, ..config(&primary) }).await;
-    assert_eq!(declared.health().warnings, [""; 0]);
+    assert_eq!(declared.health().warnings, []);
     primary.require_standby().await;
     until("no warning", async || store.health().warnings.is_empty().then_some(())).await;
 }
@@ -70,15 +70,16 @@ async fn the_store_leaves_a_primary_whose_standby_was_promoted() {
     let store = open(impatient(&both(&old, &new))).await;
     let claim = proceed(&store, &id(1), 1).await;
     store.finish(&id(1), finish(claim, b"paid")).await.expect("stored");
-    store.sign("gateway", 7).await.expect("signed");
+    store.heartbeat("gateway", 7).await.expect("signed");
 
     // The old primary keeps running, and its commits wait for ever.
     new.sql("SELECT pg_promote()");
-    let verdict = until("a write", async || store.reserve(&id(2), reserve(2)).await.ok()).await;
+    let verdict =
+        until("a write", async || store.reserve(&id(2), reserve(2), None).await.ok()).await;
     assert!(matches!(verdict, ReserveVerdict::Proceed { .. }), "{verdict:?}");
     assert_eq!(new.sql("SELECT count(*) FROM oncegate_store WHERE kind = 'o'"), "1");
     assert_eq!(replayed(&store, &id(1)).await, b"paid");
-    assert_eq!(store.sign("gateway", 8).await.expect("signed"), [Heartbeat::Number(7)]);
+    assert_eq!(store.heartbeat("gateway", 8).await.expect("signed"), [Heartbeat::Number(7)]);
     assert!(store.reconnects() > 0);
 }
 
@@ -86,13 +87,13 @@ async fn the_store_leaves_a_primary_whose_standby_was_promoted() {
 async fn heartbeats_show_a_database_that_went_back_or_was_emptied() {
     let server = Postgres::with_settings(&[]);
     let store = open(config(&server)).await;
-    assert_eq!(store.sign("gateway", 1).await.expect("signed"), [Heartbeat::Nothing]);
+    assert_eq!(store.heartbeat("gateway", 1).await.expect("signed"), [Heartbeat::Nothing]);
     server.sql("CREATE TABLE backup AS TABLE oncegate_store");
-    store.sign("gateway", 2).await.expect("signed");
+    store.heartbeat("gateway", 2).await.expect("signed");
     server.sql("TRUNCATE oncegate_store; INSERT INTO oncegate_store TABLE backup");
-    assert_eq!(store.sign("gateway", 3).await.expect("signed"), [Heartbeat::Number(1)]);
+    assert_eq!(store.heartbeat("gateway", 3).await.expect("signed"), [Heartbeat::Number(1)]);
     server.sql("TRUNCATE oncegate_store");
-    assert_eq!(store.sign("gateway", 4).await.expect("signed"), [Heartbeat::Nothing]);
+    assert_eq!(store.heartbeat("gateway", 4).await.expect("signed"), [Heartbeat::Nothing]);
 }
 
 #[tokio::test]
@@ -106,7 +107,7 @@ async fn a_user_who_may_not_create_the_table_gets_the_sql_for_it() {
     let store = PostgresStore::open(own.clone()).await.expect("good settings");
     assert!(store.health().problem.is_some_and(|why| why.contains("permission denied")));
     server.sql(&store.sql_to_run().expect("SQL"));
-    until("the table", async || store.reserve(&id(1), reserve(1)).await.ok()).await;
+    until("the table", async || store.reserve(&id(1), reserve(1), None).await.ok()).await;
     assert_eq!((store.sql_to_run(), store.sweep().await.ok()), (None, Some(0)));
 
     server.sql(r#"REVOKE DELETE ON oncegate_store FROM "the gateway""#);
@@ -133,7 +134,7 @@ async fn the_store_follows_a_promotion_and_never_returns_to_the_former_primary()
     let mut new = Postgres::standby(old.port(), Port::reserve());
     let store = open(config_of(&both(&old, &new))).await;
     until_warned(&store, "asynchronous").await;
-    store.sign("gateway", 1).await.expect("signed");
+    store.heartbeat("gateway", 1).await.expect("signed");
     // The old primary goes on confirming writes.
     new.sql("SELECT pg_promote()");
     until_warned(
@@ -161,7 +162,7 @@ async fn another_system_is_followed_although_its_timeline_is_lower() {
     upgraded.sql(&promoted.dump());
     promoted.set("default_transaction_read_only", "on").await;
     until("the switch", async || (store.reconnects() > 0).then_some(())).await;
-    until("a write", async || store.reserve(&id(2), reserve(1)).await.ok()).await;
+    until("a write", async || store.reserve(&id(2), reserve(1), None).await.ok()).await;
     assert_eq!(upgraded.sql("SELECT count(*) FROM oncegate_store"), "2");
     assert_eq!(replayed(&store, &id(1)).await, b"paid");
 
@@ -180,11 +181,11 @@ async fn a_logical_copy_is_followed_although_it_was_made_from_the_same_image() {
     promoted.sql("SELECT pg_promote()");
     let store = open(config_of(&both(&promoted, &copy))).await;
     until_warned(&store, "a second primary").await;
-    store.sign("gateway", 1).await.expect("signed");
+    store.heartbeat("gateway", 1).await.expect("signed");
     copy.sql(&promoted.dump());
     promoted.set("default_transaction_read_only", "on").await;
     until("a write to the copy", async || {
-        store.reserve(&id(1), reserve(1)).await.ok()?;
+        store.reserve(&id(1), reserve(1), None).await.ok()?;
         (copy.sql("SELECT count(*) FROM oncegate_store") == "2").then_some(())
     })
     .await;
@@ -196,10 +197,10 @@ async fn a_copy_is_followed_although_it_has_only_the_first_write_of_the_store() 
     let promoted = Postgres::standby(first.port(), Port::reserve());
     promoted.sql("SELECT pg_promote()");
     let store = open(config_of(&both(&promoted, &copy))).await;
-    store.sign("gateway", 1).await.expect("signed");
+    store.heartbeat("gateway", 1).await.expect("signed");
     copy.sql(&promoted.dump());
     drop(promoted);
-    until("a write to the copy", async || store.reserve(&id(1), reserve(1)).await.ok()).await;
+    until("a write to the copy", async || store.reserve(&id(1), reserve(1), None).await.ok()).await;
     assert_eq!(copy.sql("SELECT count(*) FROM oncegate_store"), "2");
 }
 
@@ -211,7 +212,7 @@ async fn a_changed_default_of_the_database_reaches_a_running_store() {
     server.sql("ALTER DATABASE own SET default_transaction_read_only = on");
     until_warned(&store, "read-only").await;
     server.sql("ALTER DATABASE own RESET ALL");
-    until("a write", async || store.reserve(&id(1), reserve(1)).await.ok()).await;
+    until("a write", async || store.reserve(&id(1), reserve(1), None).await.ok()).await;
     server.sql("ALTER DATABASE own SET synchronous_commit = off");
     until_refused(&store, "synchronous_commit = off").await;
 }
@@ -220,7 +221,7 @@ async fn a_changed_default_of_the_database_reaches_a_running_store() {
 async fn durable_covers_fsync_but_not_commits_that_do_not_wait() {
     let server = Postgres::with_settings(&["fsync = off"]);
     let store = open(PostgresConfig { durable: true, ..config(&server) }).await;
-    assert_eq!(store.health().warnings, [""; 0]);
+    assert_eq!(store.health().warnings, []);
     server.set("synchronous_commit", "off").await;
     until_refused(&store, "synchronous_commit = off").await;
 }

@@ -38,9 +38,9 @@ async fn fill(store: &PostgresStore) {
         }
         .expect("written");
     }
-    store.put_memo("rules", b"kept".to_vec(), RETENTION).await.expect("put");
+    store.put_metadata("rules", b"kept".to_vec(), RETENTION).await.expect("put");
     store.note(HOUR, page()).await.expect("noted");
-    store.sign("gateway", 7).await.expect("signed");
+    store.heartbeat("gateway", 7).await.expect("signed");
 }
 
 fn restored() -> Postgres {
@@ -65,15 +65,15 @@ async fn a_store_in_format_1_keeps_its_meaning() {
     let settings =
         PostgresConfig { clock: clock.clone(), creation: TableCreation::Never, ..config(&server) };
     let store = open(settings).await;
-    let verdict = async |n| store.reserve(&id(n), reserve(2)).await.expect("a verdict");
+    let verdict = async |n| store.reserve(&id(n), reserve(2), None).await.expect("a verdict");
     assert_eq!(replayed(&store, &id(1)).await, b"paid");
     assert!(matches!(verdict(2).await, ReserveVerdict::Unknown { .. }));
     assert_eq!(store.label(&id(2), reserve(1).owner).await.ok(), Some(Some(label())));
     assert!(matches!(verdict(3).await, ReserveVerdict::Busy { .. }));
     proceed(&store, &id(5), 2).await;
-    assert_eq!(store.memo("rules").await.ok(), Some(Some(b"kept".to_vec())));
+    assert_eq!(store.metadata("rules").await.ok(), Some(Some(b"kept".to_vec())));
     assert_eq!(store.noted(HOUR).await.ok(), Some(page()));
-    assert_eq!(store.sign("gateway", 8).await.ok(), Some(vec![Heartbeat::Number(7)]));
+    assert_eq!(store.heartbeat("gateway", 8).await.ok(), Some(vec![Heartbeat::Number(7)]));
     clock.pass(RETENTION);
     assert!(matches!(verdict(4).await, ReserveVerdict::Expired { .. }));
 }

@@ -28,13 +28,14 @@ async fn with_an_answer(server: &Postgres) -> PostgresStore {
 
 async fn refusal(store: &PostgresStore, key: u64) -> Error {
     let began = Instant::now();
-    let error = store.reserve(&id(key), reserve(1)).await.expect_err("refused");
+    let error = store.reserve(&id(key), reserve(1), None).await.expect_err("refused");
     assert!(began.elapsed() < QUICK, "{:?}", began.elapsed());
     error
 }
 
 async fn until_it_proceeds(store: &PostgresStore, key: u64) {
-    let verdict = until("a write", async || store.reserve(&id(key), reserve(1)).await.ok()).await;
+    let verdict =
+        until("a write", async || store.reserve(&id(key), reserve(1), None).await.ok()).await;
     assert!(matches!(verdict, ReserveVerdict::Proceed { .. }), "{verdict:?}");
 }
 
@@ -63,7 +64,7 @@ async fn a_foreign_lock_on_one_row_fails_no_other_call_of_its_batch() {
     // On one thread, both are queued before the batch is taken.
     let (finished, reserved) = tokio::join!(
         store.finish(&locked, finish(claim, b"paid")),
-        store.reserve(&free, reserve(2))
+        store.reserve(&free, reserve(2), None)
     );
     assert_eq!(finished.expect_err("locked").certainty(), Certainty::NotApplied);
     assert!(matches!(reserved, Ok(ReserveVerdict::Proceed { .. })), "{reserved:?}");
@@ -92,7 +93,7 @@ async fn outlasts_a_missing_standby(server: &Postgres, store: PostgresStore) {
     let mut key = 0;
     until("a refusal before sending", async || {
         key += 1;
-        let error = store.reserve(&id(key), reserve(1)).await.err()?;
+        let error = store.reserve(&id(key), reserve(1), None).await.err()?;
         (error.kind() == ErrorKind::NotReplicated).then_some(())
     })
     .await;
@@ -189,7 +190,7 @@ async fn a_call_whose_reply_is_lost_may_be_applied_and_can_be_repeated() {
         });
     };
     lose_the_reply();
-    let error = store.reserve(&key, reserve(1)).await.expect_err("no reply");
+    let error = store.reserve(&key, reserve(1), None).await.expect_err("no reply");
     assert_eq!(error.certainty(), Certainty::MaybeApplied);
     until_ready(&store).await;
     let claim = proceed(&store, &key, 1).await;
@@ -215,7 +216,7 @@ async fn a_release_that_overtakes_its_reservation_leaves_the_key_free() {
         (id(1), "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'advisory'");
     tokio::select! {
         biased;
-        verdict = store.reserve(&key, reserve(1)) => panic!("{verdict:?}"),
+        verdict = store.reserve(&key, reserve(1), None) => panic!("{verdict:?}"),
         () = until("the insert to wait", async || (server.sql(waiting) == "1").then_some(())) => {}
     }
     store.release(&key, Release { owner: reserve(1).owner, fence: None }).await.expect("released");

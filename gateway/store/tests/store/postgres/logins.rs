@@ -34,7 +34,7 @@ async fn the_store_logs_in_over_tls_with_a_password_that_changes() {
     let trusting = DatabaseFields { password_file, ca_file: Some(files.ca.clone()), ..fields() };
     let store = open(config_with(&url, trusting)).await;
     proceed(&store, &id(1), 1).await;
-    assert_eq!(store.health().warnings, [""; 0]);
+    assert_eq!(store.health().warnings, []);
 
     server.sql("ALTER ROLE gateway PASSWORD 'second'");
     server.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'gateway'");
@@ -42,7 +42,7 @@ async fn the_store_logs_in_over_tls_with_a_password_that_changes() {
     let why = until("a refusal", async || store.health().problem.filter(is_refused)).await;
     assert!(!why.contains("first"), "{why}");
     server.file("password", "second\n");
-    until("a login", async || store.reserve(&id(2), reserve(1)).await.ok()).await;
+    until("a login", async || store.reserve(&id(2), reserve(1), None).await.ok()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

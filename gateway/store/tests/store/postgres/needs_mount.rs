@@ -19,7 +19,7 @@ async fn a_full_disk_refuses_new_keys_and_still_replays() {
     disk.fill(0);
     let mut key = 1;
     let error = loop {
-        match store.reserve(&id(key), reserve(1)).await {
+        match store.reserve(&id(key), reserve(1), None).await {
             Ok(_) => key += 1,
             Err(error) => break error,
         }

@@ -39,7 +39,7 @@ async fn a_store_that_starts_before_its_database_creates_the_table() {
 /// A store in `public`, with metadata as every gateway writes it, and an empty schema `Other`.
 async fn in_use(server: &Postgres) -> PostgresStore {
     let store = open(config(server)).await;
-    store.put_memo("register", b"{}".to_vec(), RETENTION).await.expect("put");
+    store.put_metadata("register", b"{}".to_vec(), RETENTION).await.expect("put");
     pay(&store, 1).await;
     server.sql(r#"CREATE SCHEMA "Other""#);
     store
@@ -84,7 +84,7 @@ async fn a_table_without_its_function_gets_it_or_the_sql_is_shown() {
     let url = server.url("postgres").replace(OWNER, "guest");
     let guest = PostgresStore::open(config_of(&url)).await.expect("good settings");
     until_refused(&guest, "oncegate_write_1 cannot be created").await;
-    server.sql(guest.health().warnings[0].split_once("run: ").expect("SQL").1);
+    server.sql(guest.health().warnings[0].text.split_once("run: ").expect("SQL").1);
     until_ready(&guest).await;
     assert_eq!(replayed(&guest, &id(1)).await, b"paid");
     pay(&guest, 2).await;
@@ -96,6 +96,6 @@ async fn a_table_that_anonymous_clients_may_use_draws_a_warning() {
     server.sql("CREATE ROLE anon; ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO anon");
     let store = open(config(&server)).await;
     until_warned(&store, "is open to anon").await;
-    server.sql(store.health().warnings[0].split_once("; run ").expect("SQL").1);
+    server.sql(store.health().warnings[0].text.split_once("; run ").expect("SQL").1);
     until("no warning", async || store.health().warnings.is_empty().then_some(())).await;
 }

@@ -28,7 +28,7 @@ async fn a_twin_whose_insert_waited_for_the_winner_is_busy() {
         client.batch_execute("COMMIT").await.expect("committed");
     };
     let key = id(1);
-    let (verdict, ()) = tokio::join!(twin.reserve(&key, reserve(2)), commit);
+    let (verdict, ()) = tokio::join!(twin.reserve(&key, reserve(2), None), commit);
     assert!(matches!(verdict, Ok(ReserveVerdict::Busy { .. })), "{verdict:?}");
 }
 
@@ -78,7 +78,7 @@ async fn without_standby() -> (Postgres, PostgresStore) {
 #[tokio::test]
 async fn a_cancelled_wait_for_the_standby_is_no_success() {
     let (server, store) = without_standby().await;
-    let (result, _) = cancelling(&server, store.reserve(&id(1), reserve(1))).await;
+    let (result, _) = cancelling(&server, store.reserve(&id(1), reserve(1), None)).await;
     let error = result.expect_err("only the primary has it");
     assert_eq!(
         (error.kind(), error.certainty()),
@@ -91,13 +91,14 @@ async fn a_cancelled_wait_for_the_standby_is_no_success() {
 #[tokio::test]
 async fn a_repeated_reservation_does_not_proceed_on_its_own_unreplicated_row() {
     let (server, store) = without_standby().await;
-    drop(cancelling(&server, store.reserve(&id(1), reserve(1))).await);
+    drop(cancelling(&server, store.reserve(&id(1), reserve(1), None)).await);
     let first = store.peek(&id(1)).await.expect("read").expect("the primary has it");
-    let (again, _) = cancelling(&server, store.reserve(&id(1), reserve(1))).await;
+    let (again, _) = cancelling(&server, store.reserve(&id(1), reserve(1), None)).await;
     assert_eq!(again.expect_err("still only on the primary").kind(), ErrorKind::NotReplicated);
 
     server.set("synchronous_standby_names", "").await;
-    let verdict = until("writes", async || store.reserve(&id(1), reserve(1)).await.ok()).await;
+    let verdict =
+        until("writes", async || store.reserve(&id(1), reserve(1), None).await.ok()).await;
     assert!(matches!(verdict, ReserveVerdict::Proceed { fence, .. } if fence == first.claim.fence));
 }
 
@@ -148,7 +149,7 @@ async fn a_write_whose_begin_has_failed_may_be_applied() {
         }
     });
     let store = open(config_of(&url)).await;
-    let error = store.reserve(&id(1), reserve(1)).await.expect_err("no transaction");
+    let error = store.reserve(&id(1), reserve(1), None).await.expect_err("no transaction");
     assert_eq!(error.certainty(), Certainty::MaybeApplied, "{error}");
     assert!(store.peek(&id(1)).await.expect("read").is_some());
 }

@@ -92,7 +92,9 @@ async fn gateways_that_race_for_the_same_keys_grant_each_once_with_rising_fences
                 let (store, ids) =
                     (&stores[usize::from(gateway)], (0..100).map(id).collect::<Vec<_>>());
                 join_all(
-                    ids.iter().map(|id| store.reserve(id, reserve(gateway))).collect::<Vec<_>>(),
+                    ids.iter()
+                        .map(|id| store.reserve(id, reserve(gateway), None))
+                        .collect::<Vec<_>>(),
                 )
                 .await
             })
@@ -139,13 +141,13 @@ async fn the_sweep_deletes_what_has_expired_and_keeps_only_the_marker_of_a_refus
     let ending = Finish { refuse_for, ..finish(claim, b"private") };
     store.finish(&refused, ending).await.expect("stored");
     store.plant(&id(5001), b"of a later release").await.expect("planted");
-    store.put_memo("caller", vec![1], RETENTION).await.expect("put");
+    store.put_metadata("caller", vec![1], RETENTION).await.expect("put");
 
     clock.pass(RETENTION - Duration::from_micros(1));
     store.sweep().await.expect("swept");
-    assert_eq!((rows(), store.memo("caller").await.ok()), ("2503".into(), Some(Some(vec![1]))));
+    assert_eq!((rows(), store.metadata("caller").await.ok()), ("2503".into(), Some(Some(vec![1]))));
     clock.pass(Duration::from_micros(1));
-    assert_eq!(store.memo("caller").await.ok(), Some(None));
+    assert_eq!(store.metadata("caller").await.ok(), Some(None));
 
     // Another gateway is taking a step.
     let other = server.connect("postgres").await;
@@ -159,7 +161,7 @@ async fn the_sweep_deletes_what_has_expired_and_keeps_only_the_marker_of_a_refus
     assert_eq!(server.sql(answers), "1");
     // Without a call: the store does it by itself.
     until("the sweep", async || (rows() == "2" && server.sql(answers) == "0").then_some(())).await;
-    let verdict = store.reserve(&refused, reserve(2)).await;
+    let verdict = store.reserve(&refused, reserve(2), None).await;
     assert!(matches!(verdict, Ok(ReserveVerdict::Expired { .. })), "{verdict:?}");
     clock.pass(refuse_for);
     store.sweep().await.expect("swept");
@@ -173,7 +175,7 @@ async fn a_listing_goes_on_from_its_cursor_and_stays_in_its_namespace() {
     let other = open(PostgresConfig { namespace: "other".into(), ..config(&server) }).await;
     join_all((0..2100).map(async |n| proceed(&store, &id(n), 1).await)).await;
     proceed(&other, &id(0), 2).await;
-    other.put_memo("theirs", vec![1], RETENTION).await.expect("put");
+    other.put_metadata("theirs", vec![1], RETENTION).await.expect("put");
     let (mut listed, mut cursor) = (Vec::new(), None);
     loop {
         let part = store.list(cursor.as_deref(), 500, ScanFilter::InFlight).await.expect("a part");
@@ -187,8 +189,8 @@ async fn a_listing_goes_on_from_its_cursor_and_stays_in_its_namespace() {
     listed.sort();
     assert!(listed.into_iter().eq((0..2100).map(id)));
     assert_eq!(store.identities().await.expect("listed").len(), 2100);
-    assert_eq!(store.memo_names().await.ok(), Some(Vec::new()));
-    assert_eq!(other.memo_names().await.ok(), Some(vec!["theirs".to_owned()]));
+    assert_eq!(store.metadata_names().await.ok(), Some(Vec::new()));
+    assert_eq!(other.metadata_names().await.ok(), Some(vec!["theirs".to_owned()]));
     assert!(store.list(Some("no cursor"), 1, ScanFilter::All).await.is_err());
 }
 

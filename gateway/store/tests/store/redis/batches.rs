@@ -54,7 +54,7 @@ async fn calls_that_arrive_one_by_one_collect_while_redis_is_busy() {
     server.pause();
     let (ids, mut calls): (Vec<_>, Vec<_>) = ((0..20).map(id).collect(), Vec::new());
     for id in &ids {
-        let mut call = store.reserve(id, reserve(1));
+        let mut call = store.reserve(id, reserve(1), None);
         assert!(futures::poll!(&mut call).is_pending());
         tokio::task::yield_now().await;
         calls.push(call);
@@ -70,7 +70,7 @@ async fn of_many_reservations_of_one_key_in_a_batch_one_proceeds() {
     let server = RedisServer::start();
     let store = redis_store(redis_config(&server)).await;
     let key = id(1);
-    let verdicts = join_all((0..20).map(|owner| store.reserve(&key, reserve(owner)))).await;
+    let verdicts = join_all((0..20).map(|owner| store.reserve(&key, reserve(owner), None))).await;
     assert!(matches!(verdicts[0], Ok(ReserveVerdict::Proceed { .. })));
     assert!(verdicts[1..].iter().all(|other| matches!(other, Ok(ReserveVerdict::Busy { .. }))));
 }
@@ -141,7 +141,8 @@ async fn a_call_that_fails_in_a_batch_fails_no_other() {
     let server = RedisServer::start();
     let store = redis_store(redis_config(&server)).await;
     server.cli(&["LPUSH", &redis_name(&id(5)), "of another program"]);
-    let verdicts = join_all((0..10).map(async |n| store.reserve(&id(n), reserve(1)).await)).await;
+    let verdicts =
+        join_all((0..10).map(async |n| store.reserve(&id(n), reserve(1), None).await)).await;
     for (n, verdict) in verdicts.into_iter().enumerate() {
         let verdict = verdict.expect("a verdict");
         let unreadable =
@@ -172,7 +173,8 @@ async fn a_batch_survives_forgotten_scripts_and_a_full_redis_still_replays() {
     execute_together(&store, 10, |_| b"done".to_vec()).await;
     server.cli(&["CONFIG", "SET", "maxmemory", "1"]);
     let (old, new) = (id(1), id(99));
-    let (replay, refusal) = tokio::join!(replayed(&store, &old), store.reserve(&new, reserve(1)));
+    let (replay, refusal) =
+        tokio::join!(replayed(&store, &old), store.reserve(&new, reserve(1), None));
     assert_eq!(replay, b"done");
     assert_eq!(refusal.expect_err("full").kind(), ErrorKind::Refused);
 }
@@ -182,8 +184,8 @@ async fn a_call_whose_caller_has_left_is_not_sent_with_the_others() {
     let server = RedisServer::start();
     let store = redis_store(redis_config(&server)).await;
     let left = id(1);
-    assert!(futures::poll!(store.reserve(&left, reserve(1))).is_pending());
-    let verdict = store.reserve(&left, reserve(2)).await;
+    assert!(futures::poll!(store.reserve(&left, reserve(1), None)).is_pending());
+    let verdict = store.reserve(&left, reserve(2), None).await;
     assert!(matches!(verdict, Ok(ReserveVerdict::Proceed { .. })), "{verdict:?}");
 }
 

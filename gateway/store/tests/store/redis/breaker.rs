@@ -14,7 +14,7 @@ async fn call_until(store: &RedisStore, kind: ErrorKind) -> (Error, Vec<Error>) 
     let deadline = Instant::now() + TIMEOUT;
     let mut before = Vec::new();
     for n in 0.. {
-        match store.reserve(&id(n), reserve(1)).await {
+        match store.reserve(&id(n), reserve(1), None).await {
             Err(error) if error.kind() == kind => return (error, before),
             Err(error) => before.push(error),
             Ok(result) => panic!("{result:?}"),
@@ -51,7 +51,7 @@ async fn fault_j10_calls_are_held_back_after_time_outs_in_a_row_and_one_looks_ag
     assert_eq!(server.cli(&["CLIENT", "UNPAUSE"]), "OK");
     let deadline = Instant::now() + TIMEOUT;
     loop {
-        match store.reserve(&id(u64::MAX), reserve(1)).await {
+        match store.reserve(&id(u64::MAX), reserve(1), None).await {
             Ok(result) => {
                 assert!(matches!(result, ReserveVerdict::Proceed { .. }), "{result:?}");
                 break;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use oncegate_core::{FinishVerdict, OwnerToken, Reserve, ReserveVerdict};
-use oncegate_store::{Certainty, ErrorKind, RedisConfig, RedisStore, ScanFilter, Store};
+use oncegate_store::{Certainty, ErrorKind, RedisConfig, RedisStore, ScanFilter, Store, list_all};
 use oncegate_test_support::redis::{RedisCluster, RedisServer};
 
 use crate::support;
@@ -37,8 +37,7 @@ async fn records_are_spread_over_all_primaries_and_a_listing_finds_them_all() {
         let held: u64 = cluster.node(primary).cli(&["DBSIZE"]).parse().expect("a number");
         assert!(held > 0 && held < MANY, "{held} on node {primary}");
     }
-    let mut listed: Vec<_> = store
-        .scan(usize::MAX, ScanFilter::InFlight)
+    let mut listed: Vec<_> = list_all(&store, usize::MAX, ScanFilter::InFlight)
         .await
         .expect("a listing")
         .into_iter()
@@ -123,7 +122,7 @@ async fn fault_c8_a_slot_that_stays_half_moved_refuses_without_effect_and_harms_
     }
     let health = store.health();
     assert!(
-        health.ready && !health.warnings.iter().any(|message| message.contains("slots")),
+        health.ready && !health.warnings.iter().any(|warning| warning.text.contains("slots")),
         "{health:?}"
     );
     for n in neighbours {
@@ -131,7 +130,7 @@ async fn fault_c8_a_slot_that_stays_half_moved_refuses_without_effect_and_harms_
     }
     assert_eq!(cluster.move_keys(slot, from, to), 1);
     cluster.end_move(slot, from, to);
-    let result = store.reserve(&id(1), reserve(2)).await.expect("it has arrived");
+    let result = store.reserve(&id(1), reserve(2), None).await.expect("it has arrived");
     assert!(matches!(result, ReserveVerdict::Busy { .. }), "nothing was stored: {result:?}");
     store.finish(&id(1), finish(claim, b"done")).await.expect("stored");
     assert_eq!(replayed(&store, &id(1)).await, b"done");
@@ -147,7 +146,7 @@ async fn fault_c8_a_new_key_of_a_moving_slot_is_made_once() {
     let callers: Vec<_> = (1..=4)
         .map(|owner| {
             let store = store.clone();
-            tokio::spawn(async move { store.reserve(&id(1), reserve(owner)).await })
+            tokio::spawn(async move { store.reserve(&id(1), reserve(owner), None).await })
         })
         .collect();
     until_error_count(&cluster, [from, to], "TRYAGAIN", 1).await;
@@ -181,12 +180,12 @@ async fn fault_c8_nodes_that_name_each_other_are_asked_until_they_agree() {
     assert_eq!(cluster.node(from).cli(&give), "OK");
     let waiting = {
         let store = store.clone();
-        tokio::spawn(async move { store.reserve(&id(1), reserve(1)).await })
+        tokio::spawn(async move { store.reserve(&id(1), reserve(1), None).await })
     };
     until_error_count(&cluster, [from, to], "MOVED", 12).await;
     // A call whose timeout ends before the nodes agree is refused and not applied.
     let config = RedisConfig { timeout: Duration::from_secs(1), ..cluster_config(&cluster) };
-    let refused = redis_store(config).await.reserve(&id(1), reserve(2)).await;
+    let refused = redis_store(config).await.reserve(&id(1), reserve(2), None).await;
     let error = refused.expect_err("nobody has the slot");
     let actual = (error.kind(), error.certainty());
     assert_eq!(actual, (ErrorKind::Unavailable, Certainty::NotApplied), "{error:?}");
@@ -195,7 +194,7 @@ async fn fault_c8_nodes_that_name_each_other_are_asked_until_they_agree() {
     assert_eq!(cluster.node(to).cli(&give), "OK");
     let result = waiting.await.expect("no panic").expect("they agree");
     assert!(matches!(result, ReserveVerdict::Proceed { .. }), "{result:?}");
-    let result = store.reserve(&id(1), reserve(2)).await.expect("a verdict");
+    let result = store.reserve(&id(1), reserve(2), None).await.expect("a verdict");
     assert!(matches!(result, ReserveVerdict::Busy { .. }), "{result:?}");
 }
 
@@ -213,7 +212,7 @@ async fn load(
             let mut owner = [worker; 16];
             owner[..8].copy_from_slice(&round.to_be_bytes());
             let event = Reserve { owner: OwnerToken(owner), ..reserve(0) };
-            match store.reserve(&id(n), event).await {
+            match store.reserve(&id(n), event, None).await {
                 Ok(ReserveVerdict::Proceed { .. }) => proceeded.push(n),
                 Ok(ReserveVerdict::Busy { .. }) => {}
                 Ok(other) => errors.push(format!("{other:?}")),
@@ -313,7 +312,7 @@ async fn fault_j8_a_minority_of_a_cluster_refuses_without_effect() {
     let down = async {
         loop {
             tokio::time::sleep(Duration::from_millis(10)).await;
-            let Err(error) = store.reserve(&id(1), reserve(1)).await else { continue };
+            let Err(error) = store.reserve(&id(1), reserve(1), None).await else { continue };
             assert_eq!(error.kind(), ErrorKind::Unavailable, "{error:?}");
             if error.to_string() == "the Redis Cluster is down" {
                 return error;

@@ -43,7 +43,7 @@ async fn a_first_execution_is_two_commands_and_a_replay_is_one() {
     assert_eq!(counts(&server), first);
 
     server.cli(&["CONFIG", "RESETSTAT"]);
-    store.reserve_labelled(&id(1), reserve(2), label()).await.expect("a verdict");
+    store.reserve(&id(1), reserve(2), Some(label())).await.expect("a verdict");
     assert_eq!(counts(&server), expected(&[("evalsha", 1), ("time", 1), ("get", 1)]));
     assert_eq!(replayed(&store, &id(1)).await.len(), 1024);
 }
@@ -55,7 +55,7 @@ async fn a_busy_caller_and_a_release_are_one_command_each() {
     let claim = proceed(&store, &id(1), 1).await;
 
     server.cli(&["CONFIG", "RESETSTAT"]);
-    let result = store.reserve(&id(1), reserve(2)).await.expect("a verdict");
+    let result = store.reserve(&id(1), reserve(2), None).await.expect("a verdict");
     assert!(matches!(result, ReserveVerdict::Busy { .. }));
     let release = Release { owner: claim.owner, fence: Some(claim.fence) };
     store.release(&id(1), release).await.expect("released");

@@ -67,7 +67,7 @@ impl Step {
     async fn prepare(self, store: &dyn Store, key: &Identity) -> Option<Claim> {
         match self {
             Self::Reserve => None,
-            Self::Dispatch => match store.reserve(key, two_phase(OWNER)).await {
+            Self::Dispatch => match store.reserve(key, two_phase(OWNER), None).await {
                 Ok(ReserveVerdict::Proceed { fence, .. }) => {
                     Some(Claim { owner: OwnerToken([OWNER; 16]), fence })
                 }
@@ -94,14 +94,14 @@ impl Step {
         let mine = move || claim.expect("a claim");
         Box::pin(async move {
             Ok(match self {
-                Self::Reserve => {
-                    VerdictKind::Reserve(discriminant(&store.reserve(key, reserve(OWNER)).await?))
-                }
-                Self::Replay | Self::Busy => {
-                    VerdictKind::Reserve(discriminant(&store.reserve(key, reserve(OTHER)).await?))
-                }
+                Self::Reserve => VerdictKind::Reserve(discriminant(
+                    &store.reserve(key, reserve(OWNER), None).await?,
+                )),
+                Self::Replay | Self::Busy => VerdictKind::Reserve(discriminant(
+                    &store.reserve(key, reserve(OTHER), None).await?,
+                )),
                 Self::Mismatch => {
-                    let result = store.reserve(key, other_request(OTHER)).await?;
+                    let result = store.reserve(key, other_request(OTHER), None).await?;
                     VerdictKind::Reserve(discriminant(&result))
                 }
                 Self::Dispatch => {
@@ -127,7 +127,7 @@ impl Step {
 
     /// Checks, after the retry, who may proceed and that the key can be finished.
     async fn assert_outcome(self, store: &dyn Store, key: &Identity, claim: Option<Claim>) {
-        let others_verdict = store.reserve(key, reserve(OTHER)).await.expect("a verdict");
+        let others_verdict = store.reserve(key, reserve(OTHER), None).await.expect("a verdict");
         match self {
             Self::Release => {
                 assert!(
@@ -318,7 +318,7 @@ async fn garbled(how: How, id_of_row: &str) {
     let keys = |case: usize| (0..CALLERS).map(move |n| id(case as u64 * 100 + u64::from(n)));
     let reserve_all = async |store: &RedisStore, case: usize| {
         let calls = keys(case).zip(1..).map(|(key, owner)| async move {
-            (key, owner, store.reserve(&key, reserve(owner)).await)
+            (key, owner, store.reserve(&key, reserve(owner), None).await)
         });
         futures::future::join_all(calls).await
     };

@@ -105,7 +105,7 @@ async fn fault_j5_a_divided_network_with_waiting_acknowledges_nothing_on_the_old
     let outside = partition.split().await;
 
     assert_not_replicated(
-        &partition.inside.reserve(&id(1), reserve(1)).await.expect_err("no replica"),
+        &partition.inside.reserve(&id(1), reserve(1), None).await.expect_err("no replica"),
     );
     let ending = partition.inside.finish(&id(2), finish(held, b"done")).await;
     assert_not_replicated(&ending.expect_err("no replica"));
@@ -115,7 +115,7 @@ async fn fault_j5_a_divided_network_with_waiting_acknowledges_nothing_on_the_old
     assert!(matches!(result, ReserveVerdict::Busy { .. }), "acknowledged before: {result:?}");
     // The store warns that it cannot reach the sentinels.
     let warnings = partition.inside.health().warnings;
-    assert!(warnings.iter().any(|message| message.contains("no sentinel")), "{warnings:?}");
+    assert!(warnings.iter().any(|warning| warning.text.contains("no sentinel")), "{warnings:?}");
 
     partition.heal();
     let (result, _) = reserve_with_retries(&partition.inside, &id(1), reserve(3)).await;

@@ -74,13 +74,16 @@ async fn by_default_writes_wait_for_a_silent_replica_until_redis_drops_it() {
     reserve_with_retries(&store, &id(1), reserve(1)).await;
 
     replica.pause();
-    assert_not_replicated(&store.reserve(&id(2), reserve(2)).await.expect_err("unconfirmed"));
-    assert_eq!(store.sign("gateway", 1).await.expect("written"), [Heartbeat::Unconfirmed(None)]);
+    assert_not_replicated(&store.reserve(&id(2), reserve(2), None).await.expect_err("unconfirmed"));
+    assert_eq!(
+        store.heartbeat("gateway", 1).await.expect("written"),
+        [Heartbeat::Unconfirmed(None)]
+    );
 
     primary.cli(&["CLIENT", "KILL", "TYPE", "replica"]);
     let (verdict, _) = reserve_with_retries(&store, &id(3), reserve(3)).await;
     assert!(matches!(verdict, ReserveVerdict::Proceed { .. }), "{verdict:?}");
-    assert_eq!(store.sign("gateway", 2).await.expect("written"), [Heartbeat::Number(1)]);
+    assert_eq!(store.heartbeat("gateway", 2).await.expect("written"), [Heartbeat::Number(1)]);
 }
 
 #[tokio::test]
@@ -90,7 +93,7 @@ async fn by_default_a_redis_that_refuses_wait_serves_with_a_warning() {
     primary.set_user("gateway", &["-wait"]);
     replica.pause();
     let store = redis_store(config).await;
-    store.reserve(&id(1), reserve(1)).await.expect("nothing waits");
+    store.reserve(&id(1), reserve(1), None).await.expect("nothing waits");
     let warnings = store.health().warnings;
     assert!(format!("{warnings:?}").contains("refuses WAIT"), "{warnings:?}");
 }
@@ -102,14 +105,16 @@ async fn fault_d5_a_shortfall_grants_nothing_however_often_it_is_sent_again() {
     let store = redis_store(with_short_wait(config.clone())).await;
     let warnings = store.health().warnings;
     assert!(
-        warnings.iter().any(|message| message.contains("0 connected replicas")),
+        warnings.iter().any(|warning| warning.text.contains("0 connected replicas")),
         "{warnings:?}"
     );
     for _ in 0..3 {
-        assert_not_replicated(&store.reserve(&id(1), reserve(1)).await.expect_err("no replica"));
+        assert_not_replicated(
+            &store.reserve(&id(1), reserve(1), None).await.expect_err("no replica"),
+        );
     }
     // The reservation is still written: it blocks other callers, and can be released.
-    let result = store.reserve(&id(1), reserve(2)).await.expect("a verdict");
+    let result = store.reserve(&id(1), reserve(2), None).await.expect("a verdict");
     assert!(matches!(result, ReserveVerdict::Busy { .. }), "{result:?}");
     let release = Release { owner: OwnerToken([1; 16]), fence: None };
     let result = store.release(&id(1), release).await.expect("released");
@@ -117,7 +122,7 @@ async fn fault_d5_a_shortfall_grants_nothing_however_often_it_is_sent_again() {
     assert_eq!(server.cli(&["EXISTS", &redis_name(&id(1))]), "0");
 
     // With a replica, the same owner proceeds with its existing reservation.
-    assert_not_replicated(&store.reserve(&id(1), reserve(3)).await.expect_err("no replica"));
+    assert_not_replicated(&store.reserve(&id(1), reserve(3), None).await.expect_err("no replica"));
     let _replica = replica_of(&server);
     proceed(&store_with_long_wait(&server).await, &id(1), 3).await;
 }
@@ -139,14 +144,17 @@ async fn a_retry_on_a_new_connection_still_waits_for_replicas() {
     let elsewhere = async || redis_store(with_short_wait(redis_config(&server))).await;
 
     assert_not_replicated(
-        &elsewhere().await.reserve(&id(1), reserve(1)).await.expect_err("held back"),
+        &elsewhere().await.reserve(&id(1), reserve(1), None).await.expect_err("held back"),
     );
     let (store, before) = (elsewhere().await, writes(&server));
-    assert_not_replicated(&store.reserve(&id(1), reserve(1)).await.expect_err("still held back"));
+    assert_not_replicated(
+        &store.reserve(&id(1), reserve(1), None).await.expect_err("still held back"),
+    );
     assert!(writes(&server) > before, "a question without a write has nothing to wait for");
 
     let event = Reserve { phases: Phases::Two, ..reserve(2) };
-    let result = elsewhere().await.reserve(&id(2), event).await.expect("a claim needs no replica");
+    let result =
+        elsewhere().await.reserve(&id(2), event, None).await.expect("a claim needs no replica");
     let ReserveVerdict::Proceed { fence, .. } = result else { panic!("{result:?}") };
     let claim = Claim { owner: OwnerToken([2; 16]), fence };
     let go = Dispatch { claim, lease: LEASE, retention: RETENTION };
@@ -183,8 +191,12 @@ async fn metadata_and_copies_wait_for_replicas_but_what_gateways_rebuild_does_no
     let store = redis_store(with_short_wait(redis_config(&server))).await;
     let text = || Some(b"text".to_vec());
     for name in ["move-0", "move-lock", "register", "unreliable-probe-pay", "of-a-later-release"] {
-        assert_not_replicated(&store.put_memo(name, b"text".into(), LEASE).await.expect_err(name));
-        assert_not_replicated(&store.swap_memo(name, text(), None, LEASE).await.expect_err(name));
+        assert_not_replicated(
+            &store.put_metadata(name, b"text".into(), LEASE).await.expect_err(name),
+        );
+        assert_not_replicated(
+            &store.swap_metadata(name, text(), None, LEASE).await.expect_err(name),
+        );
     }
     let never = Timestamp(u64::MAX);
     let page = store.replace_page(1, LedgerPage::default(), never).await;
@@ -192,9 +204,9 @@ async fn metadata_and_copies_wait_for_replicas_but_what_gateways_rebuild_does_no
     assert_not_replicated(&store.import(vec![(id(1), None)], never).await.expect_err("no replica"));
 
     for name in ["fleet", "unknown-head", "unknown-scan"] {
-        assert!(store.swap_memo(name, None, text(), LEASE).await.expect(name));
+        assert!(store.swap_metadata(name, None, text(), LEASE).await.expect(name));
     }
-    store.sign("gateway", 1).await.expect("a heartbeat");
+    store.heartbeat("gateway", 1).await.expect("a heartbeat");
     store.note(1, LedgerPage::default()).await.expect("counted");
 }
 
@@ -208,7 +220,7 @@ async fn a_repeated_erasure_resolution_or_removal_still_waits_for_replicas() {
     patient.finish(&id(1), finish(claim, b"done")).await.expect("stored");
     let other = proceed(&patient, &id(2), 1).await;
     patient.finish(&id(2), finish(other, b"done")).await.expect("stored");
-    patient.put_memo("move-0", b"mark".into(), RETENTION).await.expect("marked");
+    patient.put_metadata("move-0", b"mark".into(), RETENTION).await.expect("marked");
     let forget = Resolve { fence: None, resolution: Resolution::Forgotten, retention: RETENTION };
 
     replica.hold_back();
@@ -219,7 +231,7 @@ async fn a_repeated_erasure_resolution_or_removal_still_waits_for_replicas() {
         assert_not_replicated(&erased.expect_err("held back"));
         let resolved = store().await.resolve(&id(2), forget.clone()).await;
         assert_not_replicated(&resolved.expect_err("held back"));
-        let removed = store().await.swap_memo("move-0", mark, None, RETENTION).await;
+        let removed = store().await.swap_metadata("move-0", mark, None, RETENTION).await;
         assert_not_replicated(&removed.expect_err("held back"));
     }
 
@@ -236,11 +248,11 @@ async fn a_redis_that_takes_no_writes_acknowledges_nothing() {
     let replica = replica_of(&server);
     let store = redis_store(with_short_wait(redis_config(&server))).await;
     replica.pause();
-    assert_not_replicated(&store.reserve(&id(1), reserve(1)).await.expect_err("held back"));
+    assert_not_replicated(&store.reserve(&id(1), reserve(1), None).await.expect_err("held back"));
     assert_eq!(server.cli(&["CONFIG", "SET", "maxmemory", "1"]), "OK");
     let elsewhere = RedisStore::new(with_short_wait(redis_config(&server))).expect("good settings");
     elsewhere.ready(Duration::from_secs(1)).await;
-    let refused = elsewhere.reserve(&id(1), reserve(1)).await.expect_err("it is full");
+    let refused = elsewhere.reserve(&id(1), reserve(1), None).await.expect_err("it is full");
     assert_eq!(refused.kind(), ErrorKind::Refused, "{refused:?}");
 }
 
@@ -270,7 +282,7 @@ async fn dispatch_waits_for_replicas_but_a_two_phase_claim_does_not() {
     let server = RedisServer::start();
     let store = redis_store(with_short_wait(redis_config(&server))).await;
     let event = Reserve { phases: Phases::Two, ..reserve(1) };
-    let result = store.reserve(&id(1), event).await.expect("a claim needs no replica");
+    let result = store.reserve(&id(1), event, None).await.expect("a claim needs no replica");
     let ReserveVerdict::Proceed { fence, .. } = result else { panic!("{result:?}") };
     let claim = Claim { owner: OwnerToken([1; 16]), fence };
     let go = Dispatch { claim, lease: LEASE, retention: RETENTION };
@@ -305,7 +317,7 @@ async fn a_replica_that_hangs_delays_others_by_no_more_than_its_time_out() {
     replica.pause();
     let ids: Vec<_> = (0..50).map(id).collect();
     let result =
-        futures::future::join_all(ids.iter().map(|id| store.reserve(id, reserve(1)))).await;
+        futures::future::join_all(ids.iter().map(|id| store.reserve(id, reserve(1), None))).await;
     replica.resume();
     for result in result {
         assert_not_replicated(&result.expect_err("the replica hangs"));
@@ -322,7 +334,7 @@ async fn stale_promotion(
     for replica in [1, 2] {
         setup.node(replica).hold_back();
     }
-    let first = store.reserve(&id(1), reserve(1)).await;
+    let first = store.reserve(&id(1), reserve(1), None).await;
     setup.nodes()[0].kill();
     setup.until_failed_over(0);
     let (second, _) = reserve_with_retries(store, &id(1), reserve(2)).await;
@@ -351,7 +363,7 @@ async fn fault_j4_stale_replica_with_waiting_lets_only_one_proceed() {
         for replica in [1, 2] {
             setup.node(replica).hold_back();
         }
-        let first = store.reserve(&id(1), reserve(1)).await;
+        let first = store.reserve(&id(1), reserve(1), None).await;
         setup.nodes()[0].kill();
         let next = setup.until_failed_over(0);
         // Let the other replica follow the new primary, so that `WAIT` can succeed.
@@ -380,7 +392,7 @@ async fn fault_j4_stale_replica_in_a_cluster_with_waiting_lets_only_one_proceed(
         let primary = cluster.owner(slot).expect("an owner");
         let replica = cluster.replica_of(primary);
         cluster.node(replica).hold_back();
-        let first = store.reserve(&id(1), reserve(1)).await;
+        let first = store.reserve(&id(1), reserve(1), None).await;
         cluster.nodes()[primary].kill();
         // Use a store that does not wait, because the new primary has no replica.
         let other = redis_store(RedisConfig { wait_replicas: Some(0), ..config }).await;

@@ -30,7 +30,7 @@ async fn a_killed_redis_is_noticed_and_used_again_after_its_restart() {
 
     server.kill();
     until_disconnected(&store).await;
-    let refused = store.reserve(&id(2), reserve(1)).await.expect_err("Redis is down");
+    let refused = store.reserve(&id(2), reserve(1), None).await.expect_err("Redis is down");
     assert_eq!(refused.kind(), ErrorKind::Unavailable);
     assert_eq!(refused.certainty(), Certainty::NotApplied);
     assert!(store.health().problem.is_some());
@@ -76,15 +76,16 @@ async fn a_hanging_redis_times_out_and_its_late_answers_reach_nobody() {
     store.finish(&id(1), finish(claim, b"of one")).await.expect("stored");
 
     server.pause();
-    let late = store.reserve(&id(1), reserve(2)).await.expect_err("it hangs");
+    let late = store.reserve(&id(1), reserve(2), None).await.expect_err("it hangs");
     assert_eq!((late.kind(), late.certainty()), (ErrorKind::TimedOut, Certainty::MaybeApplied));
-    let refused = store.reserve(&id(2), reserve(2)).await.expect_err("its connection is gone");
+    let refused =
+        store.reserve(&id(2), reserve(2), None).await.expect_err("its connection is gone");
     assert_eq!(refused.certainty(), Certainty::NotApplied);
 
     server.resume();
     assert!(store.ready(TIMEOUT).await.ready);
     // On the old connection, the next reply would belong to the call that timed out.
-    let result = store.reserve(&id(3), reserve(1)).await.expect("a verdict");
+    let result = store.reserve(&id(3), reserve(1), None).await.expect("a verdict");
     assert!(matches!(result, ReserveVerdict::Proceed { .. }), "{result:?}");
     assert_eq!(replayed(&store, &id(1)).await, b"of one");
 }
@@ -98,7 +99,8 @@ async fn a_caller_that_leaves_does_not_shift_the_answers() {
         store.finish(&id(n), finish(claim, &n.to_be_bytes())).await.expect("stored");
     }
     for n in 0..20u64 {
-        let left = tokio::time::timeout(Duration::ZERO, store.reserve(&id(n), reserve(9))).await;
+        let left =
+            tokio::time::timeout(Duration::ZERO, store.reserve(&id(n), reserve(9), None)).await;
         drop(left);
         let next = (n + 7) % 20;
         assert_eq!(replayed(&store, &id(next)).await, next.to_be_bytes());
@@ -125,7 +127,7 @@ async fn a_slow_reply_does_not_close_the_shared_connection() {
     let store = redis_store(RedisConfig { url, timeout, ..redis_config(&server) }).await;
     let ids: Vec<_> = (0..4).map(id).collect();
     let result =
-        futures::future::join_all(ids.iter().map(|id| store.reserve(id, reserve(9)))).await;
+        futures::future::join_all(ids.iter().map(|id| store.reserve(id, reserve(9), None))).await;
     let late: Vec<_> = result.into_iter().filter_map(Result::err).collect();
     assert!(!late.is_empty(), "none of them had to wait for others");
     for error in late {

@@ -94,7 +94,7 @@ async fn fault_c9_a_demoted_primary_is_left_for_the_new_one_without_effect() {
     // Demote it before the sentinels know. The next call gets READONLY and writes nothing.
     let port = setup.node(to).port().to_string();
     assert_eq!(setup.node(from).cli(&["REPLICAOF", "127.0.0.1", &port]), "OK");
-    let refused = store.reserve(&id(2), reserve(1)).await.expect_err("a replica");
+    let refused = store.reserve(&id(2), reserve(1), None).await.expect_err("a replica");
     assert_eq!(refused.certainty(), Certainty::NotApplied, "{refused:?}");
     // The operator promotes it again, and the store recovers.
     assert_eq!(setup.node(from).cli(&["REPLICAOF", "NO", "ONE"]), "OK");
@@ -116,7 +116,7 @@ async fn fault_j13_sentinels_that_name_nobody_are_said_in_words() {
         assert!(Instant::now() < deadline);
     };
     assert!(message.contains("no sentinel names the primary \"another\""), "{message}");
-    let refused = store.reserve(&id(1), reserve(1)).await.expect_err("nowhere");
+    let refused = store.reserve(&id(1), reserve(1), None).await.expect_err("nowhere");
     assert_eq!(
         (refused.kind(), refused.certainty()),
         (ErrorKind::Unavailable, Certainty::NotApplied)
@@ -130,7 +130,7 @@ async fn fault_j13_sentinels_that_name_nobody_are_said_in_words() {
     proceed(&store, &id(1), 1).await;
     setup.sentinels()[0].kill();
     let deadline = Instant::now() + TIMEOUT;
-    while !store.health().warnings.iter().any(|message| message.contains("no sentinel")) {
+    while !store.health().warnings.iter().any(|warning| warning.text.contains("no sentinel")) {
         assert!(Instant::now() < deadline, "{:?}", store.health());
         tokio::time::sleep(Duration::from_millis(20)).await;
     }

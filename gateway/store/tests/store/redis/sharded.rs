@@ -1,7 +1,7 @@
 //! A Redis behind one address that refuses commands across slots, and error replies to background work.
 
 use oncegate_core::Timestamp;
-use oncegate_store::{Extent, RawStore, RedisConfig, ScanFilter, Store};
+use oncegate_store::{Extent, RawStore, RedisConfig, ScanFilter, Store, list_all};
 use oncegate_test_support::proxy::{FaultProxy, Filter, Network};
 use oncegate_test_support::redis::{RedisServer, ShardedRedis};
 use oncegate_test_support::wait::until;
@@ -28,7 +28,7 @@ async fn records_of_many_slots_are_copied_and_listed() {
         .import(ids.into_iter().zip(records).collect(), Timestamp(u64::MAX))
         .await
         .expect("imported");
-    assert_eq!(store.scan(100, ScanFilter::InFlight).await.expect("listed").len(), 20);
+    assert_eq!(list_all(&store, 100, ScanFilter::InFlight).await.expect("listed").len(), 20);
     assert_eq!(store.reconnects(), 0);
 }
 
@@ -52,13 +52,13 @@ async fn a_refused_listing_closes_no_connection_and_reveals_new_shards() {
         let url = format!("redis://{}", proxy.address());
         let store = redis_store(RedisConfig { url, ..redis_config(&server) }).await;
         server.set_user("gateway", &["-scan"]);
-        store.scan(10, ScanFilter::InFlight).await.expect_err("refused");
+        list_all(&store, 10, ScanFilter::InFlight).await.expect_err("refused");
         for n in 0..3 {
             proceed(&store, &id(n), 1).await;
         }
         server.set_user("gateway", &["+scan"]);
         server.cli(&["CONFIG", "RESETSTAT"]);
-        assert_eq!(store.scan(10, ScanFilter::InFlight).await.expect("listed").len(), 3);
+        assert_eq!(list_all(&store, 10, ScanFilter::InFlight).await.expect("listed").len(), 3);
         assert_eq!(counts(&server)["evalsha"], calls + 3, "{error}: the filter, and three reads");
         assert_eq!(store.reconnects(), 0, "{error}");
     }
@@ -70,8 +70,8 @@ async fn a_refused_check_of_the_server_is_only_a_warning() {
     let store = redis_store(redis_config(&server)).await;
     server.set_user("gateway", &["-info", "-scan"]);
     // A denial makes the store check the server soon.
-    store.scan(10, ScanFilter::All).await.expect_err("denied");
-    let warning = until("a warning", async || store.health().warnings.pop()).await;
+    list_all(&store, 10, ScanFilter::All).await.expect_err("denied");
+    let warning = until("a warning", async || store.health().warnings.pop()).await.text;
     assert!(warning.contains("INFO"), "{warning}");
     proceed(&store, &id(1), 1).await;
     assert_eq!(store.reconnects(), 0);

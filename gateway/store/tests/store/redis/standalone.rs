@@ -5,7 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use oncegate_core::*;
-use oncegate_store::{Certainty, ErrorKind, REDIS_CONFIG_RIGHTS, RedisConfig, ScanFilter, Store};
+use oncegate_store::{
+    Certainty, ErrorKind, REDIS_CONFIG_RIGHTS, RedisConfig, ScanFilter, Store, list_all,
+};
 use oncegate_test_support::proxy::{FaultProxy, Filter, Network};
 use oncegate_test_support::redis::RedisServer;
 
@@ -30,7 +32,7 @@ async fn an_evicting_redis_is_refused_unless_allowed() {
     );
     let store = redis_store(RedisConfig { allow_eviction: true, ..config }).await;
     let warnings = store.health().warnings;
-    assert!(warnings.iter().any(|warning| warning.contains("allkeys-lru")), "{warnings:?}");
+    assert!(warnings.iter().any(|warning| warning.text.contains("allkeys-lru")), "{warnings:?}");
 }
 
 #[tokio::test]
@@ -54,20 +56,20 @@ async fn a_redis_that_keeps_nothing_on_disk_is_refused_unless_allowed() {
     );
     let store = redis_store(RedisConfig { allow_volatile: true, ..config }).await;
     let warnings = store.health().warnings;
-    assert!(warnings.iter().any(|warning| warning.contains("appendonly yes")), "{warnings:?}");
+    assert!(warnings.iter().any(|warning| warning.text.contains("appendonly yes")), "{warnings:?}");
 }
 
 #[tokio::test]
 async fn appendfsync_is_checked_if_the_user_may_read_it() {
     let server = RedisServer::builder().config("appendfsync", "everysec").start();
     let warnings = redis_store(redis_config(&server)).await.health().warnings;
-    assert_eq!(warnings, Vec::<String>::new(), "nobody could end such a warning");
+    assert_eq!(warnings, [], "nobody could end such a warning");
     let config = redis_config(&server);
     grant(&server, NAMESPACE, REDIS_CONFIG_RIGHTS);
     let warnings = redis_store(config.clone()).await.health().warnings;
-    assert!(warnings[0].contains("appendfsync always"), "{warnings:?}");
+    assert!(warnings[0].text.contains("appendfsync always"), "{warnings:?}");
     server.cli(&["CONFIG", "SET", "appendfsync", "always"]);
-    assert_eq!(redis_store(config).await.health().warnings, Vec::<String>::new());
+    assert_eq!(redis_store(config).await.health().warnings, []);
 }
 
 #[tokio::test]
@@ -98,7 +100,7 @@ async fn a_full_redis_takes_no_reservation_but_finishes_and_replays() {
     let store = redis_store(redis_config(&server)).await;
     let claim = proceed(&store, &id(1), 1).await;
     server.cli(&["CONFIG", "SET", "maxmemory", "1"]);
-    let full = store.reserve(&id(2), reserve(1)).await.expect_err("Redis is full");
+    let full = store.reserve(&id(2), reserve(1), None).await.expect_err("Redis is full");
     assert_eq!((full.kind(), full.certainty()), (ErrorKind::Refused, Certainty::NotApplied));
     let result = store.finish(&id(1), finish(claim, b"done")).await.expect("finishing is allowed");
     assert_eq!(result, FinishVerdict::Stored);
@@ -114,7 +116,7 @@ async fn too_few_replicas_are_a_refusal_without_effect() {
     let claim = proceed(&store, &id(2), 1).await;
     store.finish(&id(2), finish(claim, b"done")).await.expect("stored");
     server.cli(&["CONFIG", "SET", "min-replicas-to-write", "1"]);
-    let refused = store.reserve(&id(1), reserve(1)).await.expect_err("no replica");
+    let refused = store.reserve(&id(1), reserve(1), None).await.expect_err("no replica");
     assert_eq!((refused.kind(), refused.certainty()), (ErrorKind::Refused, Certainty::NotApplied));
     assert_eq!(replayed(&store, &id(2)).await, b"done");
 }
@@ -125,7 +127,7 @@ async fn a_demoted_primary_is_left_and_taken_back_when_promoted() {
     let server = RedisServer::start();
     let store = redis_store(redis_config(&server)).await;
     server.cli(&["REPLICAOF", "127.0.0.1", &other.port().to_string()]);
-    let refused = store.reserve(&id(1), reserve(1)).await.expect_err("it is a replica now");
+    let refused = store.reserve(&id(1), reserve(1), None).await.expect_err("it is a replica now");
     assert_eq!(refused.certainty(), Certainty::NotApplied);
     server.cli(&["REPLICAOF", "NO", "ONE"]);
     assert!(store.ready(TIMEOUT).await.ready);
@@ -140,9 +142,9 @@ async fn a_key_of_another_redis_type_is_unknown() {
     let unreadable = ReserveVerdict::Unknown { reason: UnknownReason::Unreadable, answer: None };
     // This must be a verdict: a route that runs without its store would take an error for an
     // outage.
-    assert_eq!(store.reserve(&id(1), reserve(1)).await.expect("a verdict"), unreadable);
+    assert_eq!(store.reserve(&id(1), reserve(1), None).await.expect("a verdict"), unreadable);
     server.cli(&["CONFIG", "SET", "maxmemory", "1"]);
-    assert_eq!(store.reserve(&id(1), reserve(1)).await.expect("a verdict"), unreadable);
+    assert_eq!(store.reserve(&id(1), reserve(1), None).await.expect("a verdict"), unreadable);
     server.cli(&["CONFIG", "SET", "maxmemory", "0"]);
     let claim = Claim { owner: OwnerToken([1; 16]), fence: Fence(1) };
     let error = store.finish(&id(1), finish(claim, b"x")).await.expect_err("a list");
@@ -150,7 +152,7 @@ async fn a_key_of_another_redis_type_is_unknown() {
     assert_eq!(server.cli(&["LRANGE", &redis_name(&id(1)), "0", "-1"]), "not ours");
     // The connection and listings still work.
     proceed(&store, &id(2), 1).await;
-    assert_eq!(store.scan(10, ScanFilter::All).await.expect("a listing").len(), 1);
+    assert_eq!(list_all(&store, 10, ScanFilter::All).await.expect("a listing").len(), 1);
 }
 
 #[tokio::test]
@@ -177,10 +179,10 @@ async fn a_listing_fails_if_the_reply_for_a_record_is_invalid() {
     let url = format!("redis://{}/0", proxy.address());
     let store = redis_store(RedisConfig { url, ..redis_config(&server) }).await;
     proceed(&store, &id(1), 1).await;
-    assert_eq!(store.scan(10, ScanFilter::All).await.expect("a listing").len(), 1);
+    assert_eq!(list_all(&store, 10, ScanFilter::All).await.expect("a listing").len(), 1);
 
     is_faulty.store(true, Ordering::SeqCst);
-    let error = store.scan(10, ScanFilter::All).await.expect_err("the record was not read");
+    let error = list_all(&store, 10, ScanFilter::All).await.expect_err("the record was not read");
     assert_eq!(error.kind(), ErrorKind::Corrupt);
 }
 
@@ -189,7 +191,7 @@ async fn a_foreign_string_in_place_of_a_record_is_unknown() {
     let server = RedisServer::start();
     let store = redis_store(redis_config(&server)).await;
     server.cli(&["SET", &redis_name(&id(1)), "not ours"]);
-    let result = store.reserve(&id(1), reserve(1)).await.expect("a verdict");
+    let result = store.reserve(&id(1), reserve(1), None).await.expect("a verdict");
     let reason = UnknownReason::Unreadable;
     assert_eq!(result, ReserveVerdict::Unknown { reason, answer: None });
 }
@@ -223,7 +225,7 @@ async fn timestamps_come_from_the_clock_of_redis() {
             + micros.parse::<u64>().expect("microseconds")
     };
     let before = redis_now();
-    let result = store.reserve(&id(1), reserve(1)).await.expect("a verdict");
+    let result = store.reserve(&id(1), reserve(1), None).await.expect("a verdict");
     let ReserveVerdict::Proceed { fence, now } = result else { panic!("{result:?}") };
     assert_eq!(fence, Fence(now.0));
     assert!((before..=redis_now()).contains(&now.0));
@@ -238,7 +240,7 @@ async fn two_namespaces_share_a_redis_and_nothing_else() {
     let two = redis_store(RedisConfig { namespace: "test2".to_owned(), ..config }).await;
     proceed(&one, &id(1), 1).await;
     proceed(&two, &id(1), 1).await;
-    assert_eq!(one.scan(10, ScanFilter::All).await.expect("a listing").len(), 1);
+    assert_eq!(list_all(&one, 10, ScanFilter::All).await.expect("a listing").len(), 1);
 }
 
 #[tokio::test]
@@ -248,9 +250,9 @@ async fn a_listing_of_many_records_is_complete() {
     for n in 0..700 {
         proceed(&store, &id(n), 1).await;
     }
-    let mut listed = store.scan(usize::MAX, ScanFilter::InFlight).await.expect("a listing");
+    let mut listed = list_all(&store, usize::MAX, ScanFilter::InFlight).await.expect("a listing");
     listed.sort_by_key(|(id, _)| *id);
     listed.dedup_by_key(|(id, _)| *id);
     assert_eq!(listed.len(), 700);
-    assert_eq!(store.scan(10, ScanFilter::All).await.expect("a listing").len(), 10);
+    assert_eq!(list_all(&store, 10, ScanFilter::All).await.expect("a listing").len(), 10);
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use oncegate_core::Release;
 use oncegate_store::{
     REDIS_CLUSTER_RIGHTS, REDIS_RIGHTS, REDIS_SENTINEL_RIGHTS, RedisConfig, RedisStore, ScanFilter,
-    Store,
+    Store, list_all,
 };
 use oncegate_test_support::certificates::Certificates;
 use oncegate_test_support::redis::{RedisCluster, RedisSentinel, RedisServer};
@@ -23,7 +23,7 @@ async fn every_call_works(store: &RedisStore) {
     let release = Release { owner: claim.owner, fence: Some(claim.fence) };
     store.release(&id(2), release).await.expect("released");
     assert!(store.peek(&id(1)).await.expect("a look").is_some());
-    assert_eq!(store.scan(10, ScanFilter::All).await.expect("a listing").len(), 1);
+    assert_eq!(list_all(store, 10, ScanFilter::All).await.expect("a listing").len(), 1);
 }
 
 #[tokio::test]
@@ -110,10 +110,10 @@ async fn every_required_right_is_needed() {
 /// Reserves, releases and lists.
 async fn all_calls(store: &RedisStore) -> Result<(), oncegate_store::Error> {
     let n = u64::from(std::process::id());
-    store.reserve(&id(n), reserve(1)).await?;
+    store.reserve(&id(n), reserve(1), None).await?;
     let release = Release { owner: reserve(1).owner, fence: None };
     store.release(&id(n), release).await?;
-    store.scan(10, ScanFilter::All).await.map(drop)
+    list_all(store, 10, ScanFilter::All).await.map(drop)
 }
 
 #[tokio::test]
@@ -183,7 +183,7 @@ async fn a_node_with_an_ip_address_may_have_a_certificate_for_the_name_in_the_ur
     assert_eq!(cluster.node(2).cli(&command), "OK");
     let store = RedisStore::new(config(named)).expect("good settings");
     let refused = async {
-        while !store.health().warnings.iter().any(|warning| warning.contains("TLS failed")) {
+        while !store.health().warnings.iter().any(|warning| warning.text.contains("TLS failed")) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
@@ -197,7 +197,7 @@ async fn another_namespace_is_out_of_the_users_reach() {
     let config = RedisConfig { namespace: "elsewhere".to_owned(), ..config };
     let store = RedisStore::new(config).expect("good settings");
     until_refusing(&store, "lacks a right").await;
-    let denied = store.reserve(&id(1), reserve(1)).await.expect_err("not its keys");
+    let denied = store.reserve(&id(1), reserve(1), None).await.expect_err("not its keys");
     assert_eq!(denied.code(), "store-denied", "{denied:?}");
 }
 
@@ -256,7 +256,7 @@ async fn a_redis_that_takes_no_writes_is_not_ready_until_it_does() {
     ] {
         assert_eq!(server.cli(&["CONFIG", "SET", setting, refusing]), "OK");
         // A refused call triggers a check before the periodic one.
-        store.reserve(&id(1), reserve(1)).await.expect_err("refused");
+        store.reserve(&id(1), reserve(1), None).await.expect_err("refused");
         until_refusing(&store, why).await;
         assert_eq!(server.cli(&["CONFIG", "SET", setting, taking]), "OK");
         until_ready(&store).await;
@@ -280,7 +280,7 @@ async fn nodes_of_a_cluster_that_take_no_writes_are_not_ready() {
     };
     all("1");
     for n in 0..20 {
-        store.reserve(&id(n), reserve(1)).await.expect_err("refused");
+        store.reserve(&id(n), reserve(1), None).await.expect_err("refused");
     }
     until_refusing(&store, "Redis is full").await;
     all("0");

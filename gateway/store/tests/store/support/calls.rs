@@ -43,7 +43,7 @@ pub(crate) fn finish(claim: Claim, body: &[u8]) -> Finish {
 
 /// Reserves, and panics unless the verdict is `Proceed`.
 pub(crate) async fn proceed(store: &dyn Store, id: &Identity, owner: u8) -> Claim {
-    match store.reserve(id, reserve(owner)).await {
+    match store.reserve(id, reserve(owner), None).await {
         Ok(ReserveVerdict::Proceed { fence, .. }) => {
             Claim { owner: OwnerToken([owner; 16]), fence }
         }
@@ -53,7 +53,7 @@ pub(crate) async fn proceed(store: &dyn Store, id: &Identity, owner: u8) -> Clai
 
 /// The body that another caller gets replayed.
 pub(crate) async fn replayed(store: &dyn Store, id: &Identity) -> Vec<u8> {
-    match store.reserve(id, reserve(200)).await {
+    match store.reserve(id, reserve(200), None).await {
         Ok(ReserveVerdict::Replay { answer, .. }) => answer.body,
         other => panic!("expected a replay: {other:?}"),
     }
@@ -66,7 +66,7 @@ pub(crate) fn label() -> Label {
 /// Reserves with [`label`].
 pub(crate) async fn labelled(store: &dyn Store, id: &Identity, event: Reserve) -> Claim {
     let owner = event.owner;
-    let verdict = store.reserve_labelled(id, event, label()).await;
+    let verdict = store.reserve(id, event, Some(label())).await;
     let Ok(ReserveVerdict::Proceed { fence, .. }) = verdict else { panic!("{verdict:?}") };
     Claim { owner, fence }
 }

@@ -99,8 +99,9 @@ pub(crate) async fn problem(config: PostgresConfig) -> String {
 }
 
 pub(crate) async fn until_warned(store: &PostgresStore, text: &str) {
-    let has_it =
-        async || store.health().warnings.iter().any(|one| one.contains(text)).then_some(());
+    let has_it = async || {
+        store.health().warnings.iter().any(|warning| warning.text.contains(text)).then_some(())
+    };
     until(text, has_it).await;
 }
 

@@ -63,7 +63,7 @@ pub(crate) async fn reserve_with_retries(
     let deadline = Instant::now() + 3 * TIMEOUT;
     let mut errors = Vec::new();
     loop {
-        match store.reserve(id, event.clone()).await {
+        match store.reserve(id, event.clone(), None).await {
             Ok(verdict) => return (verdict, errors),
             Err(error) => errors.push(error),
         }

@@ -80,7 +80,7 @@ async fn reserved(gateway: &Arc<Gateway>) -> Reserved {
 /// `may_land_late`: an earlier copy of the reserve command is still in transit.
 async fn reserved_after(gateway: &Arc<Gateway>, may_land_late: bool) -> Reserved {
     let event = reserve();
-    let verdict = gateway.store.reserve(&IDENTITY, event).await.expect("a verdict");
+    let verdict = gateway.store.reserve(&IDENTITY, event, None).await.expect("a verdict");
     let ReserveVerdict::Proceed { fence, now } = verdict else { panic!("{verdict:?}") };
     Reserved::new(Reservation {
         gateway: Arc::clone(gateway),
@@ -227,7 +227,7 @@ async fn a_copy_that_lands_after_the_release_is_taken_back() {
     let gateway = gateway(&FaultPlan::default()).await;
     let permit = reserved_after(&gateway, true).await;
     permit.release().await;
-    let late = gateway.store.reserve(&IDENTITY, reserve()).await.expect("a verdict");
+    let late = gateway.store.reserve(&IDENTITY, reserve(), None).await.expect("a verdict");
     assert!(matches!(late, ReserveVerdict::Proceed { .. }), "{late:?}");
     assert_eq!(final_state(&gateway).await, None);
 }
@@ -238,7 +238,7 @@ async fn a_drain_does_not_wait_for_a_late_copy() {
     let gateway = gateway(&FaultPlan::default()).await;
     reserved_after(&gateway, true).await.release().await;
     tokio::time::sleep(LEASE / 2).await;
-    let late = gateway.store.reserve(&IDENTITY, reserve()).await.expect("a verdict");
+    let late = gateway.store.reserve(&IDENTITY, reserve(), None).await.expect("a verdict");
     assert!(matches!(late, ReserveVerdict::Proceed { .. }), "{late:?}");
     let begun = Instant::now();
     gateway.start_draining();
@@ -355,7 +355,7 @@ async fn a_request_that_was_not_executed_is_no_double_execution_after_its_lease(
     let permit = reserved(&gateway).await.dispatch(LEASE, Instant::now());
     gateway.store.release(&IDENTITY, Release { owner: OWNER, fence: None }).await.expect("freed");
     let other = Reserve { owner: OwnerToken([2; 16]), ..reserve() };
-    gateway.store.reserve(&IDENTITY, other).await.expect("taken over");
+    gateway.store.reserve(&IDENTITY, other, None).await.expect("taken over");
     permit.release().await;
     assert!(final_state(&gateway).await.is_some());
     assert!(!violations(&gateway, "superseded"));

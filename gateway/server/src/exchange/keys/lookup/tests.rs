@@ -378,7 +378,7 @@ async fn record(writer: Writer, request: &Buffered) -> Option<FirstExecution> {
             refuse_for,
             on_unknown,
         };
-        let verdict = store.reserve(&identity, event).await.expect("a verdict");
+        let verdict = store.reserve(&identity, event, None).await.expect("a verdict");
         let ReserveVerdict::Proceed { fence, .. } = verdict else { panic!("{verdict:?}") };
         let ending = Ending::Completed(Arc::new(Answer {
             status: 201,
