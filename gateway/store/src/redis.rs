@@ -40,8 +40,8 @@
 //! # Other keys, and rights
 //!
 //! Ledger pages, metadata and heartbeats have key names that no version mistakes for a record.
-//! Metadata and heartbeats use plain `GET` and `SET … GET`; only a swap needs a script. [`acl`] lists the
-//! rights that the gateway's user needs.
+//! Metadata and heartbeats use plain `GET` and `SET … GET`; only a swap and a batch of reads need a script.
+//! [`acl`] lists the rights that the gateway's user needs.
 
 mod acl;
 mod batch;
@@ -112,6 +112,7 @@ use self::target::{ServerOptions, Target};
 use crate::confirmation::Confirm;
 use crate::label::Erase;
 use crate::listing::{Bounds, Listing};
+use crate::metadata::names::DELIVERIES_PREFIX;
 use crate::record::{StoredRecord, step};
 use crate::{
     Certainty, Clock, Error, ErrorKind, HEARTBEAT_TTL, Health, Heartbeat, LEDGER_HOURS, Label,
@@ -284,7 +285,7 @@ impl RedisStore {
         name: String,
         args: ScriptArgs,
     ) -> Result<(ScriptReply, NodeConnection), Error> {
-        let time = self.clock.as_ref().map(|clock| clock.manual_now().map_or(0, |now| now.0));
+        let time = self.test_time();
         let mut call = ScriptCall { script, name, args, number: self.number(), time };
         let single = (!batch::is_batchable(self.scripts, &call)).then(|| call.command());
         if single.is_some() {
@@ -306,9 +307,14 @@ impl RedisStore {
         let mut command = redis::cmd("EVALSHA");
         let number = self.number();
         command.arg(script.get_hash()).arg(names.len()).arg(names);
-        command.arg(arguments[0]).arg(arguments[1]).arg(&number);
+        command.arg(arguments[0]).arg(arguments[1]).arg(&number).arg(self.test_time());
         let first = names.first().map_or("", String::as_str);
         match_reply(&number, self.router.run(first, script, Command::Bulk(&command)).await?)
+    }
+
+    /// The time that scripts get as their last argument, if a test drives the clock.
+    fn test_time(&self) -> Option<u64> {
+        self.clock.as_ref().map(|clock| clock.manual_now().map_or(0, |now| now.0))
     }
 
     /// Takes the next call number.
@@ -379,6 +385,12 @@ impl RedisStore {
 
     async fn get(&self, name: String) -> Result<Option<Vec<u8>>, Error> {
         self.run_command(&name, redis::cmd("GET").arg(&name), Confirm::Nothing).await
+    }
+
+    /// Like [`Self::get`], with a script whose calls may share a command.
+    async fn get_in_batch(&self, name: String) -> Result<Option<Vec<u8>>, Error> {
+        let (reply, connection) = self.run(&self.scripts.get, name, ScriptArgs::default()).await?;
+        reply.into_value().map_err(|invalid| discard(&connection, &invalid))
     }
 
     async fn replace(
@@ -535,7 +547,13 @@ impl Store for RedisStore {
     }
 
     fn metadata<'a>(&'a self, name: &'a str) -> StoreFuture<'a, Option<Vec<u8>>> {
-        Box::pin(self.get(self.keyspace.metadata(name)))
+        let key = self.keyspace.metadata(name);
+        // Only a caller's list is read so often that reads arrive together. Alone, a plain `GET` is cheaper.
+        if name.starts_with(DELIVERIES_PREFIX) && self.router.has_batches() {
+            Box::pin(self.get_in_batch(key))
+        } else {
+            Box::pin(self.get(key))
+        }
     }
 
     fn put_metadata<'a>(
@@ -560,7 +578,7 @@ impl Store for RedisStore {
         Box::pin(async move {
             let confirm = Confirm::metadata(name, expected.is_some() || new.is_some());
             let key = || self.keyspace.metadata(name);
-            let args = ScriptArgs::swap(expected.as_deref(), new, ttl);
+            let args = ScriptArgs::swap(expected.as_deref(), new.as_deref(), ttl);
             let (is_swapped, connection) = self.write_if(&self.scripts.swap, key(), args).await?;
             if is_swapped {
                 self.confirm(confirm, &connection, key).await?;

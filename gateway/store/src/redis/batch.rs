@@ -14,7 +14,7 @@ use std::io;
 use std::sync::Arc;
 
 use futures::StreamExt;
-use futures::future::try_join_all;
+use futures::future::{join_all, try_join_all};
 use futures::stream::FuturesUnordered;
 use redis::aio::MultiplexedConnection;
 use redis::{Cmd, InfoDict, RedisResult, Value};
@@ -72,9 +72,9 @@ impl Batcher {
     }
 }
 
-/// Whether a call is small, and of one of the two scripts that every execution runs.
+/// Whether a call is small, and of a script that has many calls.
 pub(super) fn is_batchable(scripts: &Scripts, call: &ScriptCall) -> bool {
-    (std::ptr::eq(call.script, &scripts.finish) || std::ptr::eq(call.script, &scripts.reserve))
+    scripts.batchable().into_iter().any(|script| std::ptr::eq(call.script, script))
         && call.bytes() <= CALL_BYTES_MAX
 }
 
@@ -91,22 +91,26 @@ async fn collect(
         let room = CALLS_MAX - waiting.len();
         tokio::select! {
             biased;
-            Some(()) = turns.next() => {}
+            Some(_) = turns.next() => {}
             count = queue.recv_many(&mut waiting, room) => if count == 0 { return },
         }
         // With replicas, turns are not limited. Each turn can be blocked behind a `WAIT`, and a call's timeout
         // has room for only one such delay.
         let turns_max = if awaited.get() > 0 { usize::MAX } else { TURNS_MAX };
         if waiting.len() == CALLS_MAX || !waiting.is_empty() && turns.len() < turns_max {
-            let (finishes, reserves) = waiting
-                .drain(..)
-                .filter(|entry| !entry.reply.is_closed())
-                .partition(|entry| std::ptr::eq(entry.call.script, &scripts.finish));
-            let connection = &connection;
-            turns.push(async move {
-                // Send the finishes first, so that a retry in the same turn finds the response that they store.
-                tokio::join!(biased; run(connection, finishes), run(connection, reserves));
-            });
+            let mut calls =
+                Vec::from_iter(waiting.drain(..).filter(|entry| !entry.reply.is_closed()));
+            let mut commands = Vec::new();
+            for script in scripts.batchable() {
+                let of_script =
+                    calls.extract_if(.., |entry| std::ptr::eq(entry.call.script, script));
+                let of_script: Vec<Waiting> = of_script.collect();
+                if !of_script.is_empty() {
+                    commands.push(run(&connection, of_script));
+                }
+            }
+            // For so few futures, `join_all` polls them in their order.
+            turns.push(join_all(commands));
         }
     }
 }

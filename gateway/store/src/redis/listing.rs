@@ -1,8 +1,8 @@
 //! Lists the records in Redis with few round trips.
 //!
 //! `SCAN` returns about a thousand names at a time. The script `unsettled.lua` filters hundreds of
-//! them in one call, and only the remaining records are read, in a pipeline. So a search for
-//! unknown outcomes takes a few round trips per thousand records.
+//! them in one call, and `read.lua` fetches the remaining records in batches. So a listing takes a
+//! few round trips per thousand records.
 //!
 //! A listing is returned in *parts*, and a part can end before all records of a `SCAN` step were read. Its cursor then
 //! carries the unread identities. The next part cannot just repeat the step, because the range that a `SCAN` covers
@@ -14,23 +14,27 @@
 use std::collections::HashSet;
 
 use futures::future::try_join_all;
-use oncegate_core::{Identity, Record, hex, unhex};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use oncegate_core::{Identity, Record, Timestamp, hex, unhex};
 
+use super::raw::take_value;
 use super::reply::classify;
 use super::router::NodeConnection;
 use super::server_mark::ServerMark;
 use super::{RedisStore, discard};
 use crate::listing::{Bounds, Listing};
-use crate::record::StoredRecord;
-use crate::{Certainty, Error, ErrorKind, ScanFilter};
+use crate::record::decode;
+use crate::{Error, ScanFilter};
 
 /// The largest `COUNT` of one `SCAN`.
 const SCAN_STEP: usize = 1000;
 /// How many records one filter call checks. It blocks Redis, so it must take less than a
 /// millisecond.
 const FILTER_STEP: usize = 250;
-/// How many records are read at a time. Each may have a large answer.
-const READ_STEP: usize = 32;
+/// How many records one call reads. It ends earlier if their responses are large.
+const READ_STEP: usize = 125;
+/// How many of those calls run at a time. If Redis has shards, each of them reads one record.
+const READS_AT_ONCE: usize = 32;
 /// A step is made smaller if it could leave more unread identities than this. A cursor must fit in a URL.
 const UNREAD_MAX: usize = 16;
 
@@ -92,12 +96,16 @@ impl RedisStore {
         if position.mark.is_none() {
             position.mark = ServerMark::of(&self.router, &connections).await?;
         }
-        let mut count = SCAN_STEP;
+        let mut count = match filter {
+            // Nearly every name is a record to return, so a larger step would have to be repeated.
+            ScanFilter::All => bounds.limit.clamp(UNREAD_MAX, SCAN_STEP),
+            ScanFilter::InFlight | ScanFilter::Unknown => SCAN_STEP,
+        };
         let mut has_advanced = false;
         loop {
             let room = bounds.limit - records.len();
             if room > 0 && !position.unread.is_empty() {
-                let step = position.unread.len().min(room).min(READ_STEP);
+                let step = position.unread.len().min(room);
                 let ids: Vec<Identity> = position.unread.drain(..step).collect();
                 let found = self.read(&ids, filter).await?;
                 records.extend(found.into_iter().filter(|(id, _)| known.insert(*id)));
@@ -112,8 +120,11 @@ impl RedisStore {
                 // Too many unread identities for a cursor. Repeat the step with a smaller `COUNT`.
                 count = (count * room / ids.len()).max(1);
             } else {
+                let found = ids.len();
                 (position, has_advanced) = (position.advance(next, ids), true);
-                count = (count * 2).min(SCAN_STEP);
+                // Aim at the room that is left, so that the next step need not be repeated.
+                let aim = room.saturating_sub(found).saturating_mul(count).checked_div(found);
+                count = aim.unwrap_or(count * 2).clamp(UNREAD_MAX / 2, SCAN_STEP);
             }
         }
         // Check the mark after the steps, so that a change of servers during this part is noticed too.
@@ -178,35 +189,50 @@ impl RedisStore {
         ids: &[Identity],
         filter: ScanFilter,
     ) -> Result<Vec<(Identity, Record)>, Error> {
-        let mut reads = Vec::new();
-        for id in ids {
-            reads.push(self.read_if_matching(id, filter));
+        let mut calls = Vec::new();
+        for ids in ids.chunks(self.router.records_per_call(READ_STEP)) {
+            calls.push(self.read_batch(ids, filter));
         }
-        let found = try_join_all(reads).await?;
-        let found = ids.iter().zip(found);
-        Ok(found.filter_map(|(id, record)| Some((*id, record?))).collect())
+        stream::iter(calls).buffered(READS_AT_ONCE).try_concat().await
     }
 
-    async fn read_if_matching(
+    /// Like [`Self::read`], for records that one script call may use.
+    async fn read_batch(
         &self,
-        id: &Identity,
+        mut ids: &[Identity],
         filter: ScanFilter,
-    ) -> Result<Option<Record>, Error> {
-        match self.read_record(id).await {
-            Ok((now, stored, _)) => Ok(stored
-                .map(StoredRecord::into_record)
-                .filter(|record| filter.admits(record, now))),
-            // Redis has refused the read, because another program has a key of the wrong type in our namespace.
-            // That is no record. An invalid reply is `Corrupt` too, but it may hide a record, so the listing fails.
-            Err(error)
-                if error.kind() == ErrorKind::Corrupt
-                    && error.certainty() == Certainty::NotApplied =>
-            {
-                Ok(None)
+    ) -> Result<Vec<(Identity, Record)>, Error> {
+        let mut records = Vec::new();
+        while !ids.is_empty() {
+            let names: Vec<String> = ids.iter().map(|id| self.keyspace.name(id)).collect();
+            let (reply, connection) = self.run_on(&self.scripts.read, &names, [&[], &[]]).await?;
+            // An invalid reply may hide a record, so the listing fails.
+            let (now, found) = parse_records(reply.bytes())
+                .filter(|(_, found)| (1..=ids.len()).contains(&found.len()))
+                .ok_or_else(|| discard(&connection, &reply))?;
+
+            let remaining = &ids[found.len()..];
+            for (id, record) in ids.iter().zip(found) {
+                let record = record.filter(|record| filter.admits(record, now));
+                records.extend(record.map(|record| (*id, record)));
             }
-            Err(error) => Err(error),
+            ids = remaining;
         }
+        Ok(records)
     }
+}
+
+/// Parses the reply of `read.lua`: the time, and for each key its record, unless that has expired.
+fn parse_records(reply: &[u8]) -> Option<(Timestamp, Vec<Option<Record>>)> {
+    let (now, mut rest) = reply.split_first_chunk()?;
+    let now = Timestamp(u64::from_be_bytes(*now));
+    let mut records = Vec::new();
+    while !rest.is_empty() {
+        let stored = take_value(&mut rest, usize::MAX)?;
+        let record = stored.map(|(bytes, _)| decode(bytes).into_record());
+        records.push(record.filter(|record| !record.is_expired(now)));
+    }
+    Some((now, records))
 }
 
 #[cfg(test)]

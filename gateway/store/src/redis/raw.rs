@@ -174,7 +174,10 @@ fn read_export(reply: &[u8], bytes_max: usize) -> Option<(Timestamp, Vec<Option<
 }
 
 /// The first bytes of a value and its length, if the key exists. The outer `None` is an invalid reply.
-fn take_value<'a>(reply: &mut &'a [u8], bytes_max: usize) -> Option<Option<(&'a [u8], usize)>> {
+pub(super) fn take_value<'a>(
+    reply: &mut &'a [u8],
+    bytes_max: usize,
+) -> Option<Option<(&'a [u8], usize)>> {
     let (len, rest) = reply.split_first_chunk()?;
     *reply = rest;
     let Ok(len) = usize::try_from(i32::from_be_bytes(*len)) else { return Some(None) };

@@ -50,6 +50,11 @@ impl ScriptReply {
         &self.bytes[NUMBER_LEN..]
     }
 
+    /// The value in a reply of `get.lua`. The error is the reply itself, if that script cannot give it.
+    pub(super) fn into_value(self) -> Result<Option<Vec<u8>>, Self> {
+        if self.bytes() == b"1" { Ok(self.record) } else { Err(self) }
+    }
+
     /// The reply as a code followed by 64-bit numbers.
     fn numbers(&self) -> Option<(u8, &[[u8; 8]])> {
         let (code, rest) = self.bytes().split_first()?;

@@ -148,10 +148,12 @@ impl Router {
 
     /// How many records one script call may use: `wanted`, or one if Redis has shards, even behind a single address.
     pub(super) fn records_per_call(&self, wanted: usize) -> usize {
-        match self {
-            Self::Single(node) if node.is_one_server() => wanted,
-            Self::Single(_) | Self::Sharded(_) => 1,
-        }
+        if self.has_batches() { wanted } else { 1 }
+    }
+
+    /// Whether one command may have the keys of several calls.
+    pub(super) fn has_batches(&self) -> bool {
+        matches!(self, Self::Single(node) if node.is_one_server())
     }
 
     pub(super) fn close(&self) {

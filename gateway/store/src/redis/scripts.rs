@@ -12,6 +12,7 @@ use oncegate_core::{
 };
 use redis::Script;
 
+use super::call::Command;
 use crate::event::TypedEvent;
 use crate::label::{Erase, Label};
 use crate::record::{
@@ -34,9 +35,11 @@ pub(super) struct Scripts {
     pub(super) peek: Script,
     pub(super) label: Script,
     pub(super) erase: Script,
+    pub(super) get: Script,
     pub(super) swap: Script,
     pub(super) ledger: Script,
     pub(super) unsettled: Script,
+    pub(super) read: Script,
     pub(super) server: Script,
 }
 
@@ -49,11 +52,17 @@ pub(super) static TEST_SCRIPTS: LazyLock<Scripts> =
     LazyLock::new(|| Scripts::with_clock(include_str!("scripts/test_clock.lua")));
 
 /// Whether the command only reads a value or a record.
-pub(super) fn is_read(command: &redis::Cmd) -> bool {
+pub(super) fn is_read(command: Command<'_>) -> bool {
+    let command = match command {
+        Command::Single(command) | Command::Bulk(command) => command,
+        Command::Batchable(call) => return std::ptr::eq(call.script, &SCRIPTS.get),
+    };
     let mut words = command.args_iter();
     match (words.next(), words.next()) {
         (Some(redis::Arg::Simple(b"GET")), _) => true,
-        (_, Some(redis::Arg::Simple(hash))) => hash == SCRIPTS.peek.get_hash().as_bytes(),
+        (_, Some(redis::Arg::Simple(hash))) => {
+            [&SCRIPTS.peek, &SCRIPTS.read].iter().any(|script| hash == script.get_hash().as_bytes())
+        }
         _ => false,
     }
 }
@@ -82,6 +91,12 @@ impl Scripts {
         // With `allow-oom`, a script still runs when Redis is out of memory, so that running requests can finish.
         let allow_oom = |parts: &[&str]| script(" flags=allow-oom", parts);
         let lease = include_str!("scripts/lease.lua");
+        // For scripts that work on one metadata value, and have no other cases.
+        let of_value = |flags: &str, case: &str| {
+            let calls = include_str!("scripts/calls.lua").replace("--[[usual cases]]", case);
+            Script::new(&format!("#!lua{flags}\n{clock}\n{calls}"))
+        };
+        let read = include_str!("scripts/read.lua");
         Self {
             reserve: with_usual(
                 "",
@@ -101,9 +116,11 @@ impl Scripts {
             peek: script(" flags=no-writes", &[include_str!("scripts/peek.lua")]),
             label: script(" flags=no-writes", &[include_str!("scripts/label.lua")]),
             erase: allow_oom(&[include_str!("scripts/erase.lua")]),
-            swap: standalone(" flags=allow-oom", include_str!("scripts/swap.lua")),
+            get: of_value(" flags=no-writes", include_str!("scripts/get.lua")),
+            swap: of_value(" flags=allow-oom", include_str!("scripts/swap.lua")),
             ledger: standalone("", include_str!("scripts/ledger.lua")),
             unsettled: standalone(" flags=no-writes", include_str!("scripts/unsettled.lua")),
+            read: Script::new(&format!("#!lua flags=no-writes\n{clock}\n{read}")),
             server: Script::new(concat!(
                 "#!lua flags=no-writes\n",
                 include_str!("scripts/server.lua")
@@ -111,7 +128,7 @@ impl Scripts {
         }
     }
 
-    pub(super) fn all(&self) -> [&Script; 14] {
+    pub(super) fn all(&self) -> [&Script; 16] {
         [
             &self.reserve,
             &self.dispatch,
@@ -123,11 +140,19 @@ impl Scripts {
             &self.peek,
             &self.label,
             &self.erase,
+            &self.get,
             &self.swap,
             &self.ledger,
             &self.unsettled,
+            &self.read,
             &self.server,
         ]
+    }
+
+    /// The scripts whose calls may share a command, in the order in which a turn sends them. The endings come first,
+    /// so that a retry in the same turn finds the response that they store.
+    pub(super) fn batchable(&self) -> [&Script; 6] {
+        [&self.finish, &self.reserve, &self.swap, &self.get, &self.label, &self.erase]
     }
 }
 
@@ -165,13 +190,13 @@ impl ScriptArgs {
     }
 
     /// For `swap.lua`.
-    pub(super) fn swap(expected: Option<&[u8]>, new: Option<Vec<u8>>, ttl: Duration) -> Self {
+    pub(super) fn swap(expected: Option<&[u8]>, new: Option<&[u8]>, ttl: Duration) -> Self {
         let head = Self::new()
             .byte(u8::from(expected.is_some()))
             .byte(u8::from(new.is_some()))
             .number(micros(ttl).clamp(1, SPAN_MICROS_MAX).div_ceil(1000))
-            .bytes(expected.unwrap_or_default());
-        Self { answer: new.unwrap_or_default(), ..head }
+            .number(expected.unwrap_or_default().len() as u64);
+        Self { answer: [expected, new].map(Option::unwrap_or_default).concat(), ..head }
     }
 
     fn bytes(mut self, bytes: &[u8]) -> Self {

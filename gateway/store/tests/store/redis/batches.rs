@@ -8,6 +8,7 @@ use futures::future::join_all;
 use oncegate_core::{
     Claim, Ending, Finish, FinishVerdict, Phases, Reserve, ReserveVerdict, State, UnknownReason,
 };
+use oncegate_store::metadata_names::DELIVERIES_PREFIX;
 use oncegate_store::{ErrorKind, RedisConfig, Store};
 use oncegate_test_support::redis::RedisServer;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
@@ -187,6 +188,54 @@ async fn a_call_whose_caller_has_left_is_not_sent_with_the_others() {
     assert!(futures::poll!(store.reserve(&left, reserve(1), None)).is_pending());
     let verdict = store.reserve(&left, reserve(2), None).await;
     assert!(matches!(verdict, Ok(ReserveVerdict::Proceed { .. })), "{verdict:?}");
+}
+
+#[tokio::test]
+async fn reads_and_swaps_of_the_callers_lists_share_commands_and_keep_their_own_values() {
+    let server = RedisServer::start();
+    let store = redis_store(redis_config(&server)).await;
+    let name = |n: u8| format!("{DELIVERIES_PREFIX}{n:032x}");
+    // The values differ in length, and the first is empty.
+    let value = |n: u8| vec![n; usize::from(n)];
+    let swap = async |n, expected, new| {
+        store.swap_metadata(&name(n), expected, new, RETENTION).await.expect("a reply")
+    };
+    server.cli(&["CONFIG", "RESETSTAT"]);
+
+    let created = join_all((0..30).map(|n| swap(n, None, Some(value(n))))).await;
+    assert_eq!(created, [true; 30]);
+    let replaced = join_all((0..30).map(|n| match n % 3 {
+        0 => swap(n, None, Some(b"wrong".to_vec())),
+        1 => swap(n, Some(value(n)), Some(value(n + 100))),
+        _ => swap(n, Some(value(n)), None),
+    }));
+    assert_eq!(replaced.await, [false, true, true].repeat(10));
+
+    let read = async |n| store.metadata(&name(n)).await.expect("read");
+    for (n, found) in (0..).zip(join_all((0..30).map(read)).await) {
+        let expected = [Some(value(n)), Some(value(n + 100)), None];
+        assert_eq!(found, expected[usize::from(n % 3)], "value {n}");
+    }
+    assert_eq!(counts(&server)["evalsha"], 3);
+    assert_eq!((read(0).await, read(2).await), (Some(Vec::new()), None), "each read alone");
+}
+
+#[tokio::test]
+async fn erasures_share_a_command_and_keep_their_own_labels() {
+    let server = RedisServer::start();
+    let store = redis_store(redis_config(&server)).await;
+    execute_together(&store, 20, |_| b"private".to_vec()).await;
+    let claim = async |n| store.peek(&id(n)).await.expect("read").expect("a record").claim;
+    let claims = join_all((0..20).map(claim)).await;
+    server.cli(&["CONFIG", "RESETSTAT"]);
+
+    let erase = async |(n, claim): (u64, &Claim)| {
+        assert!(store.erase(&id(n), claim.fence, 201, vec![n as u8]).await.expect("a reply"));
+        store.label(&id(n), claim.owner).await.expect("read").expect("a label").digests
+    };
+    let digests = join_all((0..).zip(&claims).map(erase)).await;
+    assert_eq!(digests.concat(), Vec::from_iter(0..20));
+    assert_eq!(counts(&server)["evalsha"], 2);
 }
 
 /// Like a proxy that leads each script to another server.

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use oncegate_core::{Identity, OwnerToken, Release};
-use oncegate_store::{ErrorKind, RedisStore, ScanFilter, Store};
+use oncegate_core::{Identity, OwnerToken, Release, State};
+use oncegate_store::{ErrorKind, RedisStore, ScanFilter, Store, list_all};
 use oncegate_test_support::redis::RedisServer;
 
-use crate::support::calls::{id, proceed, reserve};
+use super::command_counts::counts;
+use crate::support::calls::{finish, id, proceed, reserve};
 use crate::support::topologies::{cluster, cluster_store, reserve_with_retries};
 use crate::support::{redis_config, redis_name, redis_store};
 
@@ -50,6 +51,28 @@ async fn an_unchanged_store_lists_each_record_once() {
 async fn no_record_is_skipped_while_others_are_removed() {
     let listed = BTreeSet::from_iter(listed(250, true).await);
     assert_eq!((0..RECORDS).filter(|n| !listed.contains(&id(*n))).count(), 0, "skipped records");
+}
+
+#[tokio::test]
+async fn a_listing_reads_many_records_with_each_command_and_large_ones_whole() {
+    let server = RedisServer::start();
+    let store = redis_store(redis_config(&server)).await;
+    let body = |n: u64| vec![n as u8; if n < 5 { 200_000 } else { 10 }];
+    for n in 0..500 {
+        let claim = proceed(&store, &id(n), 1).await;
+        store.finish(&id(n), finish(claim, &body(n))).await.expect("stored");
+    }
+    server.cli(&["CONFIG", "RESETSTAT"]);
+
+    let mut listed = list_all(&store, usize::MAX, ScanFilter::All).await.expect("a listing");
+    let commands = counts(&server)["evalsha"];
+    assert!(commands <= 10, "{commands}");
+    listed.sort_unstable_by_key(|(id, _)| *id);
+    assert_eq!(listed.len(), 500);
+    for (n, (found, record)) in (0..).zip(listed) {
+        let State::Completed { answer, .. } = record.state else { panic!("record {n}") };
+        assert!(found == id(n) && answer.body == body(n), "record {n}");
+    }
 }
 
 /// Writes a hundred records, and returns the cursor after the first ten.
