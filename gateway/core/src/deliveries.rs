@@ -56,18 +56,25 @@ impl Deliveries {
     /// Reads the stored form. Anything else is an empty list.
     pub fn parse(stored: &[u8]) -> Self {
         let Some((&VERSION, entries)) = stored.split_first() else { return Self::default() };
-        let entries = entries.chunks(ENTRY_BYTES).map(Entry::parse);
-        Self(entries.collect::<Option<_>>().unwrap_or_default())
+        let mut list = Vec::with_capacity(entries.len() / ENTRY_BYTES + 1);
+        for bytes in entries.chunks(ENTRY_BYTES) {
+            let Some(entry) = Entry::parse(bytes) else { return Self::default() };
+            list.push(entry);
+        }
+        Self(list)
     }
 
     /// The stored form without what is forgotten at `now`, and how long to keep it. `None` if nothing is left.
     pub fn to_stored(&self, now: Timestamp) -> Option<(Vec<u8>, Duration)> {
         let live = || self.0.iter().filter(|entry| now < entry.forget_at);
         let keep_for = live().map(|entry| entry.forget_at).max()?.since(now);
-        Some((
-            [VERSION].into_iter().chain(live().copied().flat_map(Entry::to_bytes)).collect(),
-            keep_for,
-        ))
+
+        let mut stored = Vec::with_capacity(1 + self.0.len() * ENTRY_BYTES);
+        stored.push(VERSION);
+        for entry in live() {
+            entry.write_to(&mut stored);
+        }
+        Some((stored, keep_for))
     }
 
     /// Notes that no client got the response of `execution`, and that it is kept for longer than `retention`.
@@ -100,9 +107,11 @@ impl Deliveries {
     /// Notes that the caller has sent another write. `seen` is the list as it was when that write arrived. Only
     /// the responses that had been delivered by then are marked as followed.
     pub fn follow(&mut self, seen: &Self) {
+        // Nearly all entries of a long list are followed already, so leave them out of the search.
+        let latest: Vec<&ExecutionId> = seen.unfollowed().collect();
         for entry in &mut self.0 {
             if let Delivery::Done { is_followed, .. } = &mut entry.delivery {
-                *is_followed |= seen.is_delivered(&entry.execution);
+                *is_followed = *is_followed || latest.contains(&&entry.execution);
             }
         }
     }
@@ -110,6 +119,11 @@ impl Deliveries {
     /// Whether a client was handed the answer of `execution`.
     pub fn is_delivered(&self, execution: &ExecutionId) -> bool {
         matches!(self.find(execution), Some(Delivery::Done { .. }))
+    }
+
+    /// Whether a write that has seen this list has anything to [follow](Deliveries::follow).
+    pub fn has_unfollowed(&self) -> bool {
+        self.unfollowed().next().is_some()
     }
 
     /// Whether [`Deliveries::evidence`] can find anything.
@@ -149,6 +163,14 @@ impl Deliveries {
         is_over.then_some(Evidence::RetentionOver)
     }
 
+    /// The executions whose responses were delivered after the caller's latest write.
+    fn unfollowed(&self) -> impl Iterator<Item = &ExecutionId> {
+        self.0
+            .iter()
+            .filter(|entry| matches!(entry.delivery, Delivery::Done { is_followed: false, .. }))
+            .map(|entry| &entry.execution)
+    }
+
     fn find(&self, execution: &ExecutionId) -> Option<Delivery> {
         self.0.iter().find(|entry| entry.execution == *execution).map(|entry| entry.delivery)
     }
@@ -160,15 +182,17 @@ impl Deliveries {
 }
 
 impl Entry {
-    fn to_bytes(self) -> Vec<u8> {
+    fn write_to(&self, stored: &mut Vec<u8>) {
         let (kind, time) = match self.delivery {
             Delivery::Pending { retention } => (b'p', micros(retention)),
             Delivery::Done { retention_ends, is_followed } => {
                 (if is_followed { b'f' } else { b'd' }, retention_ends.map_or(0, |end| end.0))
             }
         };
-        [&self.execution[..], &self.forget_at.0.to_be_bytes(), &[kind], &time.to_be_bytes()]
-            .concat()
+        stored.extend(self.execution);
+        stored.extend(self.forget_at.0.to_be_bytes());
+        stored.push(kind);
+        stored.extend(time.to_be_bytes());
     }
 
     fn parse(bytes: &[u8]) -> Option<Self> {

@@ -1,9 +1,10 @@
 //! The gateway's layer above the store, which has one *record* for each idempotency key.
 //!
-//! `metered` wraps the store. `label`, `provenance`, `intervention`, `resolvers` and `unknown_index` keep details
-//! beside the records. `metadata`, `lock` and `mark` coordinate gateways through the store. `overload` and `waiters`
-//! limit and queue the requests of this gateway.
+//! `metered` wraps the store. `label`, `provenance`, `intervention`, `resolvers`, `deliveries` and `unknown_index`
+//! keep details beside the records. `metadata`, `lock` and `mark` coordinate gateways through the store. `overload`
+//! and `waiters` limit and queue the requests of this gateway.
 
+pub(crate) mod deliveries;
 pub(crate) mod intervention;
 pub(crate) mod label;
 pub(crate) mod lock;

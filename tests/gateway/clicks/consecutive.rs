@@ -46,6 +46,28 @@ case!(on all,
 );
 
 case!(on all,
+    async fn no_write_of_a_busy_caller_is_forgotten(store) {
+        const WRITES: usize = 60;
+        let site = start(store).await;
+        let outcomes_at_once = async || {
+            let send = |n| site.gateway(n).spawn_send(form(&format!("/add/{n}")));
+            let mut outcomes = Vec::new();
+            for sent in Vec::from_iter((0..WRITES).map(send)) {
+                outcomes.push(sent.await.expect("the client lives").outcome().map(str::to_owned));
+            }
+            outcomes
+        };
+        let all_fresh = vec![Some("fresh".to_owned()); WRITES];
+
+        assert_eq!(outcomes_at_once().await, all_fresh);
+        assert_eq!(site.outcomes(&[&form("/remove")]).await, "fresh");
+        // A write whose delivery was not noted would now be replayed.
+        assert_eq!(outcomes_at_once().await, all_fresh);
+        assert_eq!(site.upstream.runs(), 2 * WRITES + 1);
+    }
+);
+
+case!(on all,
     async fn an_answer_that_only_the_second_click_got_counts_as_delivered(store) {
         let site = start(store).await;
         let (first, gate) = site.begin(&form("/add"), Reply::counted(1)).await;

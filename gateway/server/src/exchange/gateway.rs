@@ -29,6 +29,7 @@ use crate::base::cors_cache::CorsCache;
 use crate::base::credential_files::CredentialFiles;
 use crate::fleet::Fleet;
 use crate::fleet::handle::Handle;
+use crate::records::deliveries::DeliveryLists;
 use crate::records::metered::MeteredStore;
 use crate::records::overload::Overload;
 use crate::records::waiters::Waiters;
@@ -87,6 +88,8 @@ pub(crate) struct Gateway {
     pub(crate) access_log: Option<AccessLog>,
     /// Operations whose upstream call is running.
     pub(crate) in_flight: InFlightCache,
+    /// Which responses each caller has received.
+    pub(crate) deliveries: Arc<DeliveryLists>,
     /// Duplicates that wait for a running execution.
     pub(crate) waiters: Arc<Waiters>,
     /// Running streams, and their readers at other gateways.
@@ -172,6 +175,10 @@ impl Gateway {
             waiters: Arc::clone(&handle.waiters),
             blocking_pool: handle.blocking_pool.clone(),
             tasks: handle.tasks.clone(),
+            deliveries: Arc::new(DeliveryLists::new(
+                Arc::clone(&handle.store),
+                handle.tasks.clone(),
+            )),
             fleet: Fleet::new(handle, settings),
             upstream,
             misuse_detector: MisuseDetector::default(),

@@ -12,18 +12,17 @@
 //!
 //! No request fails because of this value. If a read or write fails, a repeat is a duplicate.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use oncegate_core::deliveries::{Deliveries, ExecutionId};
 use oncegate_core::{Framer, Identity, OwnerToken, Record, ReserveVerdict, State, Timestamp, hex};
 use oncegate_plugin_host as plugin_host;
 use oncegate_policy::definitions::KeyKind;
-use oncegate_store::Error;
 use oncegate_store::metadata_names::DELIVERIES_PREFIX;
 use sha2::{Digest, Sha256};
-use tokio::time::timeout;
 
-use super::stage::{Keyed, Recalled};
+use super::stage::Keyed;
 use crate::base::pass_reason::PassReason;
 use crate::base::problem::Unproven;
 use crate::base::{clock, owner};
@@ -31,11 +30,9 @@ use crate::exchange::keys::identity::{Compat, guest_of, scope_or_fallback};
 use crate::exchange::keys::lookup::conflict::Action;
 use crate::exchange::keys::lookup::{Access, lasting_caller};
 use crate::exchange::request::context::Context;
-use crate::records::metadata::Update;
+use crate::records::deliveries::{Failure, Recalled, bounded};
 use crate::records::overload::{ScopeDigest, scope_digest};
 
-/// How long a request waits for the value to be read or changed.
-const TIMEOUT: Duration = Duration::from_secs(2);
 /// An entry outlives its record by this time, because the clocks of gateways differ.
 const CLOCK_MARGIN: Duration = Duration::from_secs(60);
 
@@ -105,9 +102,7 @@ fn may_postpone(context: &Context) -> bool {
 pub(crate) async fn recall(keyed: &mut Keyed) {
     let context = &keyed.buffered.context;
     let name = name(context, &keyed.plan.primary.scope, &keyed.buffered.view);
-    let stored = bounded(context, context.gateway.store.metadata(&name)).await.flatten();
-    let seen = Deliveries::parse(&stored.unwrap_or_default());
-    keyed.deliveries = Some(Box::new(Recalled { name, seen }));
+    keyed.deliveries = Some(read(context, name).await);
 }
 
 /// Whether this request may be a deliberate repeat, so that the record behind `verdict` must be read for
@@ -136,18 +131,20 @@ pub(crate) fn judge(keyed: &Keyed, verdict: ReserveVerdict, record: &Record) -> 
 /// Notes that the client is about to receive the outcome that is stored under `identity`.
 pub(crate) async fn note_replay(keyed: &Keyed, identity: &Identity, finished: Finished) {
     let context = &keyed.buffered.context;
-    let Some(Recalled { name, seen }) =
-        keyed.deliveries.as_deref().filter(|_| keyed.plan.is_derived)
-    else {
+    let Some(recalled) = keyed.deliveries.as_ref().filter(|_| keyed.plan.is_derived) else {
         return;
     };
-    let found = bounded(context, context.gateway.store.peek(identity)).await.flatten();
+    let found = logged(context, bounded(context.gateway.store.peek(identity)).await).flatten();
     let Some(record) = found else { return };
     let execution = owner::execution_of(&record.claim.owner);
-    if let Some(now) = finished.store_time(&record).filter(|_| !seen.is_delivered(&execution)) {
+    if let Some(now) =
+        finished.store_time(&record).filter(|_| !recalled.seen.is_delivered(&execution))
+    {
         let forget_at = forget_at(finished.expires_in);
-        let deliver = |list: &mut Deliveries| list.deliver(execution, Some(now), forget_at);
-        change(context, name, deliver).await;
+        let deliver = move |list: &mut Deliveries, _: &Deliveries| {
+            list.deliver(execution, Some(now), forget_at)
+        };
+        change(context, recalled, deliver).await;
     }
 }
 
@@ -167,27 +164,29 @@ pub(crate) enum Delivery {
 /// A request whose key was released does not count as a write. A client that follows a 307 sends two requests for
 /// one action. In a second click, the first of them must not turn the second into a deliberate repeat.
 pub(crate) async fn note_execution(keyed: &Keyed, owner: &OwnerToken, delivery: Delivery) {
-    let Some(Recalled { name, seen }) = keyed.deliveries.as_deref() else { return };
+    let Some(recalled) = &keyed.deliveries else { return };
     let context = &keyed.buffered.context;
     let only_consecutive = context.guard().only_consecutive;
     let is_write = only_consecutive && context.protocol().needs().may_be_read.is_none();
     let execution: ExecutionId = owner::execution_of(owner);
-    let note = |list: &mut Deliveries| {
+    let is_derived = keyed.plan.is_derived;
+
+    let note = move |list: &mut Deliveries, seen: &Deliveries| {
         if is_write {
             list.follow(seen);
         }
         match delivery {
-            Delivery::Now(kept) if keyed.plan.is_derived && only_consecutive => {
+            Delivery::Now(kept) if is_derived && only_consecutive => {
                 list.deliver(execution, None, forget_at(kept));
             }
-            Delivery::Postponed { retention, kept } if keyed.plan.is_derived => {
+            Delivery::Postponed { retention, kept } if is_derived => {
                 list.postpone(execution, retention, forget_at(kept));
             }
             Delivery::Now(_) | Delivery::Postponed { .. } | Delivery::None => {}
         }
     };
     if only_consecutive || matches!(delivery, Delivery::Postponed { .. }) {
-        change(context, name, note).await;
+        change(context, recalled, note).await;
     }
 }
 
@@ -212,36 +211,33 @@ pub(crate) async fn note_unprotected(context: &Context, view: &plugin_host::Requ
     let guard = context.guard();
     if let Ok(scope) = scope_or_fallback(guard, &guard.scope, view, Compat::Current) {
         let name = name(context, &scope_digest(&scope.framed, &Default::default()), view);
-        change(context, &name, |list| list.follow(&list.clone())).await;
+        let recalled = read(context, name).await;
+        if recalled.seen.has_unfollowed() {
+            change(context, &recalled, Deliveries::follow).await;
+        }
     }
 }
 
-/// Changes the caller's value. Writes nothing if it stays the same.
-async fn change(context: &Context, name: &str, edit: impl Fn(&mut Deliveries)) {
-    let changing = async {
-        let mut update = Update::new(&context.gateway.store, name);
-        loop {
-            let before = Deliveries::parse(update.read().await?.unwrap_or_default());
-            let mut after = before.clone();
-            edit(&mut after);
-            let Some((stored, kept)) = after.to_stored(clock::now()).filter(|_| after != before)
-            else {
-                return Ok(());
-            };
-            if update.write(Some(stored), kept).await? {
-                return Ok(());
-            }
-        }
-    };
-    bounded(context, changing).await;
+/// Reads the caller's value. After a failure it counts as empty.
+async fn read(context: &Context, name: Arc<str>) -> Arc<Recalled> {
+    let recalled = context.gateway.deliveries.read(Arc::clone(&name)).await;
+    Arc::new(logged(context, recalled).unwrap_or_else(|| Recalled::empty(name)))
 }
 
-/// Runs a store call within `TIMEOUT`. A failure is logged, and gives `None`.
-async fn bounded<T>(context: &Context, call: impl Future<Output = Result<T, Error>>) -> Option<T> {
-    let reason = match timeout(TIMEOUT, call).await {
-        Ok(Ok(done)) => return Some(done),
-        Ok(Err(error)) => error.code(),
-        Err(_elapsed) => "timed-out",
+/// Changes the caller's value. The second argument of `edit` is the value as this request has read it.
+async fn change(
+    context: &Context,
+    recalled: &Arc<Recalled>,
+    edit: impl Fn(&mut Deliveries, &Deliveries) + Send + Sync + 'static,
+) {
+    logged(context, context.gateway.deliveries.change(Arc::clone(recalled), edit).await);
+}
+
+/// Logs a failure of the store, and turns it into `None`.
+fn logged<T>(context: &Context, result: Result<T, Failure>) -> Option<T> {
+    let reason = match result {
+        Ok(done) => return Some(done),
+        Err(reason) => reason,
     };
     tracing::warn!(
         operation = %context.operation(),
@@ -256,7 +252,7 @@ fn forget_at(kept: Duration) -> Timestamp {
 }
 
 /// The name of the caller's value. It is the same on all routes, because an undo may have its own.
-fn name(context: &Context, caller: &ScopeDigest, view: &plugin_host::Request) -> String {
+fn name(context: &Context, caller: &ScopeDigest, view: &plugin_host::Request) -> Arc<str> {
     // A write counts whichever token of its user it has.
     let caller = &lasting_caller(context, view).unwrap_or(*caller);
     let mut hasher = Sha256::new();
@@ -266,5 +262,5 @@ fn name(context: &Context, caller: &ScopeDigest, view: &plugin_host::Request) ->
     // One guest's write must not make another guest's duplicate a deliberate repeat.
     let guest = guest_of(&context.generation.policy, context.rule(), view, KeyKind::Content);
     hasher.update(guest.unwrap_or_default());
-    format!("{DELIVERIES_PREFIX}{}", hex(&hasher.finalize()[..size_of::<ScopeDigest>()]))
+    format!("{DELIVERIES_PREFIX}{}", hex(&hasher.finalize()[..size_of::<ScopeDigest>()])).into()
 }

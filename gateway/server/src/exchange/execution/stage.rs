@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
-use oncegate_core::deliveries::Deliveries;
 use oncegate_core::{OnUnknown, UnknownReason};
 use oncegate_http::upstream::{ResponseBody, Unreachable};
 use oncegate_plugin_host as plugin_host;
@@ -23,6 +22,7 @@ use crate::exchange::keys::lookup::{Input, Plan};
 use crate::exchange::request::context::Context;
 use crate::exchange::request::protocol::Finding;
 use crate::exchange::request::reply::Reply;
+use crate::records::deliveries::Recalled;
 use crate::telemetry::recording::PendingCapture;
 
 /// After step 1: a guarded route was found. The body is not read yet.
@@ -99,17 +99,9 @@ pub(crate) struct Keyed {
     pub(crate) plan: Plan,
     /// The responses that the caller had received when the request arrived, if the route needs that. See
     /// `repeats.rs`.
-    pub(crate) deliveries: Option<Box<Recalled>>,
+    pub(crate) deliveries: Option<Arc<Recalled>>,
     /// Set when the request is sent, to recognise a retry that misses its record.
     pub(crate) watched: Option<ProtectedWrite>,
-}
-
-/// A caller's deliveries, as a request has read them.
-pub(crate) struct Recalled {
-    /// The name under which the deliveries are stored. It may depend on headers, which the view loses when the
-    /// request is sent.
-    pub(crate) name: String,
-    pub(crate) seen: Deliveries,
 }
 
 impl Keyed {
