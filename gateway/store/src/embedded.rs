@@ -57,6 +57,7 @@ mod journal;
 mod placement;
 mod privacy;
 mod raw;
+mod readers;
 mod reopen;
 mod status;
 mod tables;
@@ -74,12 +75,14 @@ use oncegate_core::{
 };
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{oneshot, watch};
+use tokio::task::JoinError;
 
 pub use self::backup::{BACKUP_METADATA, Backup};
 use self::batch::Edit;
 use self::disk::{Disk, OpenedDisk, SharedDisk, Sizes};
 pub use self::disk_space::DiskSpace;
 use self::disk_space::SpaceMonitor;
+use self::readers::Readers;
 use self::status::{DISPLACED, Status};
 use self::writer::{BusyTimer, Job, Message, Reply, StatusSender, Writer};
 use crate::clock::MonotonicClock;
@@ -144,6 +147,7 @@ pub struct EmbeddedStore {
     /// Published by the writer thread.
     status: watch::Receiver<Status>,
     busy: BusyTimer,
+    readers: Readers,
     /// `None` after `close`. The lock is never held across an await.
     open: RwLock<Option<Handles>>,
 }
@@ -174,6 +178,7 @@ impl EmbeddedStore {
         let (queue, inbox) = sync_channel(options.queue_max);
         let (status_tx, status) = watch::channel(Status::Open);
         let busy = BusyTimer::default();
+        let readers = Readers::new()?;
         let sweep_every = options.sweep_every;
         let space = options.space;
         let free_bytes_min = options.free_bytes_min;
@@ -187,7 +192,18 @@ impl EmbeddedStore {
         )?;
         let open = RwLock::new(Some(Handles { queue, shared_disk }));
         let timeout = options.timeout;
-        Ok(Self { path, timeout, warnings, clock, space, free_bytes_min, status, busy, open })
+        Ok(Self {
+            path,
+            timeout,
+            warnings,
+            clock,
+            space,
+            free_bytes_min,
+            status,
+            busy,
+            readers,
+            open,
+        })
     }
 
     /// The store's directory.
@@ -273,16 +289,24 @@ impl EmbeddedStore {
         self.clock.lock().now()
     }
 
-    /// Runs a read on the blocking pool. It sees only synced records.
+    /// Runs a short read, such as that of one record. It sees only synced data.
+    async fn read_one<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Disk, Timestamp) -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        let disk = self.disk()?;
+        let now = self.now();
+        self.readers.spawn(move || work(&disk, now))?.await.map_err(read_panicked)?
+    }
+
+    /// Like [`Self::read_one`], for a read that may take long. It gets a thread of the blocking pool.
     async fn read<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Disk, Timestamp) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
         let disk = self.disk()?;
         let now = self.now();
-        tokio::task::spawn_blocking(move || work(&disk, now)).await.map_err(|panic| {
-            Error::unavailable("reading the store failed: internal error").because(panic)
-        })?
+        tokio::task::spawn_blocking(move || work(&disk, now)).await.map_err(read_panicked)?
     }
 
     /// Writes raw bytes in place of a record, for tests of corrupt records.
@@ -294,6 +318,10 @@ impl EmbeddedStore {
     pub async fn sweep(&self) -> Result<usize, Error> {
         self.call_untimed(|reply| Message::Sweep { reply }).await
     }
+}
+
+fn read_panicked(panic: JoinError) -> Error {
+    Error::unavailable("reading the store failed: internal error").because(panic)
 }
 
 impl Store for EmbeddedStore {
@@ -311,7 +339,7 @@ impl Store for EmbeddedStore {
 
     fn label<'a>(&'a self, id: &'a Identity, owner: OwnerToken) -> StoreFuture<'a, Option<Label>> {
         let id = *id;
-        Box::pin(self.read(move |disk, now| {
+        Box::pin(self.read_one(move |disk, now| {
             let found = disk.labelled(&id)?;
             Ok(found.and_then(|(record, stored)| label::read(now, Some(&record), &stored, owner)))
         }))
@@ -330,7 +358,7 @@ impl Store for EmbeddedStore {
 
     fn peek<'a>(&'a self, id: &'a Identity) -> StoreFuture<'a, Option<Record>> {
         let id = *id;
-        Box::pin(self.read(move |disk, now| {
+        Box::pin(self.read_one(move |disk, now| {
             let found = disk.get(&id)?.map(|entry| entry.stored);
             Ok(found.and_then(|stored| stored.as_of(now)).map(StoredRecord::into_record))
         }))
@@ -366,12 +394,12 @@ impl Store for EmbeddedStore {
     }
 
     fn noted<'a>(&'a self, hour: u64) -> StoreFuture<'a, LedgerPage> {
-        Box::pin(self.read(move |disk, _| disk.page(hour)))
+        Box::pin(self.read_one(move |disk, _| disk.page(hour)))
     }
 
     fn metadata<'a>(&'a self, name: &'a str) -> StoreFuture<'a, Option<Vec<u8>>> {
         let name = name.to_owned();
-        Box::pin(self.read(move |disk, now| disk.metadata(&name, now)))
+        Box::pin(self.read_one(move |disk, now| disk.metadata(&name, now)))
     }
 
     fn put_metadata<'a>(
