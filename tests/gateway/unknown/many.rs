@@ -168,3 +168,45 @@ async fn json_has_the_fields_of_a_newer_gateway_in_a_list_of_two_pages_and_in_a_
     assert_eq!(printed(&["list", "--state", "all"]), page(json!([record, record]), None));
     assert_eq!(printed(&["get", "--operation", "pay", "--key", "k1"]), record);
 }
+
+/// A page of `/keys` whose identities repeat these digits.
+fn page_of(digits: &[&str], next: Option<&str>, complete: Option<bool>) -> Reply {
+    let record = |digit: &&str| json!({ "identity": digit.repeat(64), "state": "unknown", "resolvable": true });
+    let page = json!({
+        "state": "unknown", "limit": 100, "more": next.is_some(), "next": next, "complete": complete,
+        "keys": Vec::from_iter(digits.iter().map(record)),
+    });
+    Reply::status(200).json(&page.to_string())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_list_prints_each_page_before_it_asks_for_the_next() {
+    let gateway = Upstream::start().await;
+    gateway.always(|call| match call.target.contains("from=2") {
+        true => Reply::status(503),
+        false => page_of(&["a"], Some("2"), None),
+    });
+    let admin = gateway.address().to_string();
+    for format in [&[][..], &["--json"]] {
+        let mut command = Command::new(binary());
+        let listed = run(command.args(["keys", "list", "--all", "--admin", &admin]).args(format));
+        assert!(listed.code == Some(1) && listed.out.contains(&"a".repeat(64)), "{listed:?}");
+        // The output does not look like a whole list.
+        assert!(!listed.out.ends_with("1 unknown\n"), "{listed:?}");
+        assert!(serde_json::from_str::<Value>(&listed.out).is_err(), "{listed:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_scan_completes_a_list_whose_index_becomes_incomplete() {
+    let gateway = Upstream::start().await;
+    gateway.always(|call| match (call.target.contains("order="), call.target.contains("from=2")) {
+        (true, false) => page_of(&["b"], Some("2"), Some(true)),
+        (true, true) => page_of(&[], None, Some(false)),
+        (false, _) => page_of(&["a", "b", "c"], None, None),
+    });
+    let admin = gateway.address().to_string();
+    let listed = run(Command::new(binary()).args(["keys", "list", "--all", "--admin", &admin]));
+    let first_digits: String = listed.out.lines().map(|line| &line[..1]).collect();
+    assert_eq!(first_digits, "bac3", "{listed:?}");
+}

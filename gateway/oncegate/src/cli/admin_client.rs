@@ -107,6 +107,11 @@ impl AdminClient {
         tokio::time::timeout(TIMEOUT, connecting).await.is_ok_and(|stream| stream.is_ok())
     }
 
+    /// Whether `--json` was given.
+    pub(super) fn prints_json(&self) -> bool {
+        self.json
+    }
+
     /// Prints the response: as JSON with `--json`, otherwise with `as_text`.
     pub(super) fn print(
         &self,

@@ -1,18 +1,19 @@
-//! `oncegate keys list`: fetches records from a gateway's admin API, page by page, and prints them.
+//! `oncegate keys list`: fetches records from a gateway's admin API, and prints each page as it arrives.
 //!
 //! Only unknown outcomes can be sorted and filtered, because the store keeps an index of them. Records in other
 //! states come from a scan of the store.
 
+use std::collections::HashSet;
 use std::io::{BufWriter, Write};
 use std::time::SystemTime;
 
 use clap::builder::PossibleValuesParser;
 use clap::{Args, ValueEnum};
 use oncegate_admin_api::{Record, RecordList};
-use oncegate_config::terminal::print_stderr;
+use oncegate_config::terminal::{Output, output, print_stderr};
 use oncegate_core::{Operation, UnknownReason};
-use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value, json};
+use serde::Serialize;
+use serde_json::{Value, json};
 
 use super::arguments::{format_time, parse_time};
 use super::progress::counter;
@@ -21,6 +22,8 @@ use crate::cli::failure::Failure;
 
 /// The most records that the admin API lists at a time.
 const PAGE_RECORDS: usize = 1000;
+/// What `--json` prints before the first record.
+const JSON_START: &str = r#"{"keys":["#;
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum StateFilter {
@@ -60,23 +63,15 @@ pub(super) struct List {
     order: Option<String>,
 }
 
-/// All pages as one.
-struct Listing {
-    /// The records of all pages, with the other fields of the last page.
-    list: RecordList,
-    json: ListingJson,
-}
+/// One response of the admin API. `--json` prints the raw JSON, which has all fields that the gateway has sent.
+type Page = Received<RecordList>;
 
-/// The listing as raw JSON, so that `--json` prints all fields that the gateway has sent.
-#[derive(Serialize, Deserialize)]
-struct ListingJson {
-    keys: Vec<Value>,
-    /// `None` with `--all`.
-    limit: Option<usize>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    complete: Option<bool>,
-    #[serde(flatten)]
-    rest: Map<String, Value>,
+/// Prints the pages as one list.
+struct Printer {
+    out: BufWriter<Output>,
+    is_json: bool,
+    /// How many records it has printed.
+    count: usize,
 }
 
 /// One record, as `keys resolve -` reads it. `keys reconcile` prints it too, also as JSON.
@@ -99,16 +94,25 @@ impl List {
             StateFilter::InFlight => "in-flight",
             StateFilter::All => "all",
         };
-        let Listing { list, json } = self.find(state).await?;
-        if list.complete == Some(false) {
+        let filters = self.filters();
+        if self.state != StateFilter::Unknown && !filters.is_empty() {
+            let rule = "--state: must be `unknown` with a filter or --order";
+            return Err(Failure::Invalid(rule.to_owned()));
+        }
+
+        let mut printer =
+            Printer { out: BufWriter::new(output()), is_json: self.admin.prints_json(), count: 0 };
+        let last = self.print_pages(state, &filters, &mut printer).await?;
+        if last.body.complete == Some(false) {
             print_stderr(
                 "oncegate: the list is incomplete: a gateway is scanning the store for more",
             );
         }
-        self.admin.print(&json, |out| print(&mut BufWriter::new(out), &list, state))
+        Ok(printer.end(last, state, (!self.all).then_some(self.limit))?)
     }
 
-    async fn find(&self, state: &str) -> Result<Listing, Failure> {
+    /// The parameters for the filters and the order that were given.
+    fn filters(&self) -> String {
         let filters = [
             ("operation", self.operation.as_ref().map(Operation::to_string)),
             ("reason", self.reason.clone()),
@@ -117,65 +121,110 @@ impl List {
             ("order", self.order.clone()),
         ];
         let given = filters.iter().filter_map(|(name, value)| Some((name, value.as_ref()?)));
-        let filters: String = given.map(|(name, value)| format!("&{name}={value}")).collect();
-        if self.state != StateFilter::Unknown {
-            if !filters.is_empty() {
-                let rule = "--state: must be `unknown` with a filter or --order";
-                return Err(Failure::Invalid(rule.to_owned()));
-            }
-            return self.pages(state, "").await;
-        }
-        let order = if self.order.is_some() { "" } else { "&order=oldest" };
-        let found = self.pages(state, &format!("{filters}{order}")).await?;
-        if filters.is_empty() && found.list.complete == Some(false) {
-            // Without `order`, the gateway scans the store. The result is unsorted, but misses nothing.
-            return self.pages(state, "").await;
-        }
-        Ok(found)
+        given.map(|(name, value)| format!("&{name}={value}")).collect()
     }
 
-    /// Fetches pages until there are enough records, or no more.
-    async fn pages(&self, state: &str, filters: &str) -> Result<Listing, Failure> {
+    /// Prints pages until there are enough records, or no more. Returns the last page.
+    async fn print_pages(
+        &self,
+        state: &str,
+        filters: &str,
+        printer: &mut Printer,
+    ) -> Result<Page, Failure> {
         let wanted = if self.all { usize::MAX } else { self.limit };
-        let mut keys = Vec::new();
-        let mut keys_json = Vec::new();
+        let is_unknown = self.state == StateFilter::Unknown;
+        let mut order = if is_unknown && self.order.is_none() { "&order=oldest" } else { "" };
         let mut from = String::new();
         let mut is_complete = true;
+        // What the index has given, for the case that a scan has to take over.
+        let mut printed = HashSet::new();
         let progress = counter("listing");
+
         loop {
-            let limit = PAGE_RECORDS.min(wanted - keys.len());
-            let path = format!("/keys?state={state}&limit={limit}{filters}{from}");
-            let Received::<RecordList> { body: mut page, json } = self.admin.get(&path).await?;
-            let mut json: ListingJson =
-                serde_json::from_value(json).map_err(anyhow::Error::from)?;
-            progress.inc(page.keys.len() as u64);
-            keys.append(&mut page.keys);
-            keys_json.append(&mut json.keys);
-            is_complete &= page.complete != Some(false);
-            match &page.next {
-                Some(next) if keys.len() < wanted => from = format!("&from={next}"),
+            let limit = PAGE_RECORDS.min(wanted - printer.count);
+            let path = format!("/keys?state={state}&limit={limit}{filters}{order}{from}");
+            let mut page: Page = self.admin.get(&path).await?;
+            let scan_can_take_over = filters.is_empty() && !order.is_empty();
+            if scan_can_take_over && page.body.complete == Some(false) {
+                // Without `order`, the gateway scans the store. The result is unsorted, but misses nothing.
+                (order, from) = ("", String::new());
+                continue;
+            }
+
+            progress.suspend(|| printer.page(&page, &printed))?;
+            progress.set_position(printer.count as u64);
+            if scan_can_take_over {
+                printed.extend(page.body.keys.iter().filter_map(short_identity));
+            }
+            is_complete &= page.body.complete != Some(false);
+
+            match &page.body.next {
+                Some(next) if printer.count < wanted && printer.out.get_ref().has_reader() => {
+                    from = format!("&from={next}");
+                }
                 Some(_) | None => {
-                    let complete = if is_complete { page.complete } else { Some(false) };
-                    let limit = (!self.all).then_some(self.limit);
-                    return Ok(Listing {
-                        list: RecordList { keys, complete, ..page },
-                        json: ListingJson { keys: keys_json, limit, complete, rest: json.rest },
-                    });
+                    page.body.complete = if is_complete { page.body.complete } else { Some(false) };
+                    return Ok(page);
                 }
             }
         }
     }
 }
 
-fn print(out: &mut dyn Write, list: &RecordList, state: &str) -> std::io::Result<()> {
-    list.keys.iter().try_for_each(|record| RecordLine::of(record).print(out))?;
-    let more = match (list.more, list.total) {
-        (false, _) => String::new(),
-        (true, None) => ", and there are more".to_owned(),
-        (true, Some(total)) => format!(", and there are more: {total} in all"),
-    };
-    writeln!(out, "{} {state}{more}", list.keys.len())?;
-    out.flush()
+/// The first eight bytes of the record's identity. That is enough to tell records apart, and saves memory.
+fn short_identity(record: &Record) -> Option<u64> {
+    u64::from_str_radix(record.identity.get(..16)?, 16).ok()
+}
+
+impl Printer {
+    /// Prints the records of a page, except those in `printed`.
+    fn page(&mut self, page: &Page, printed: &HashSet<u64>) -> std::io::Result<()> {
+        for (position, record) in page.body.keys.iter().enumerate() {
+            if short_identity(record).is_some_and(|identity| printed.contains(&identity)) {
+                continue;
+            }
+            if self.is_json {
+                let before = if self.count == 0 { JSON_START } else { "," };
+                write!(self.out, "{before}{}", page.json["keys"][position])?;
+            } else {
+                RecordLine::of(record).print(&mut self.out)?;
+            }
+            self.count += 1;
+        }
+        self.out.flush()
+    }
+
+    /// Prints what follows the records. `limit` is `None` with `--all`.
+    fn end(mut self, last: Page, state: &str, limit: Option<usize>) -> std::io::Result<()> {
+        if self.is_json {
+            self.end_json(last, limit)?;
+        } else {
+            let more = match (last.body.more, last.body.total) {
+                (false, _) => String::new(),
+                (true, None) => ", and there are more".to_owned(),
+                (true, Some(total)) => format!(", and there are more: {total} in all"),
+            };
+            writeln!(self.out, "{} {state}{more}", self.count)?;
+        }
+        self.out.flush()
+    }
+
+    /// Closes the array of records, and adds the other fields of the last page.
+    fn end_json(&mut self, last: Page, limit: Option<usize>) -> std::io::Result<()> {
+        let mut fields = last.json;
+        fields["limit"] = json!(limit);
+        if let Some(complete) = last.body.complete {
+            fields["complete"] = Value::Bool(complete);
+        }
+
+        write!(self.out, "{}]", if self.count == 0 { JSON_START } else { "" })?;
+        for (name, value) in fields.as_object().into_iter().flatten() {
+            if name != "keys" {
+                write!(self.out, ",{}:{value}", json!(name))?;
+            }
+        }
+        writeln!(self.out, "}}")
+    }
 }
 
 impl<'a> RecordLine<'a> {
