@@ -33,7 +33,7 @@ pub struct KeySettings {
 }
 
 /// The marks of a gateway's secrets for fingerprints and derived keys. **This is a stored format.**
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SecretMarks {
     /// The text `fingerprint MARK` for `secrets.fingerprint`. Empty if there is no secret.
     pub current: String,

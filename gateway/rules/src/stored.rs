@@ -16,4 +16,4 @@ mod tests;
 
 pub(crate) use self::epoch::parse_callers;
 pub use self::epoch::{Epoch, describe_scope};
-pub use self::rule_set::{RuleSet, ScopeUse};
+pub use self::rule_set::{KnownRoutes, RuleSet, ScopeUse};

@@ -8,14 +8,15 @@ mod rollback;
 mod secrets;
 mod shadow;
 
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use crate::example::Example;
 use crate::history::{History, KeyHistory};
 use crate::judge::{Verdict, judge};
-use crate::stored::RuleSet;
 use crate::stored::policy_history::Usage;
 use crate::stored::records_made::RecordsMade;
+use crate::stored::{KnownRoutes, RuleSet};
 use crate::time::from_seconds;
 
 /// 1 January 2030.
@@ -67,10 +68,13 @@ fn policy(fields: &[&str]) -> Example {
 /// successor began.
 fn rule_sets(policies: &[(&[&str], u64)]) -> Vec<(Usage, RuleSet)> {
     let mut since = NOW - 100 * DAY;
+    let mut known = KnownRoutes::default();
     let stored = policies.iter().map(|(fields, age)| {
         let usage = Usage { since, used: NOW - age, secrets: Default::default() };
         since = usage.used + 1;
-        (usage, RuleSet::of(policy(fields).policy()))
+        let mut set = RuleSet::of(policy(fields).policy());
+        set.share_routes(&mut known);
+        (usage, set)
     });
     stored.collect()
 }
@@ -95,4 +99,16 @@ fn file(fields: &[&str]) -> KeyHistory {
 fn with_verdict<T>(source: KeyHistory, after: &Example, read: impl Fn(&Verdict<'_>) -> T) -> T {
     let history = History::new(source, after.policy());
     read(&judge(&history, after.policy(), now())[0])
+}
+
+#[test]
+fn stored_policies_share_the_memory_of_equal_routes_only() {
+    let source = store(&[(&[], 2 * HOUR), (&[ORDER_KEY], HOUR), (&[], 0)]);
+    let history = History::new(source, policy(&[]).policy());
+    let route = |position: usize| history.policies[position].routes[0].as_ref().expect("a guard");
+    let outline = |position: usize| &history.policies[position].coverage.routes()[0];
+
+    assert_eq!(history.policies.len(), 3);
+    assert!(Arc::ptr_eq(route(0), route(2)) && !Arc::ptr_eq(route(0), route(1)));
+    assert!(Arc::ptr_eq(outline(0), outline(1)), "the key is no part of the outline");
 }

@@ -22,7 +22,7 @@ use crate::matching::pattern::{PathPattern, Segment};
 use crate::values::host::normalise_host;
 
 /// The requests that a route matches.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct RouteMatch {
     /// The host in lower case, without a port. `None` matches any host.
     pub host: Option<String>,
@@ -68,12 +68,15 @@ struct TreeNode {
     here: Leaf,
 }
 
-/// The routes that share a host and a pattern, by method.
+/// The routes that share a host and a pattern, each with one of its methods. `None` stands for any method.
 #[derive(Debug, Default)]
-struct Leaf {
-    by_method: BTreeMap<String, usize>,
-    any_method: Option<usize>,
-}
+struct Leaf(Vec<(Option<String>, usize)>);
+
+/// Selects some of a matcher's routes, so that several policies can share it. For the index of a route, it gives the
+/// route's position in one policy, or `None` if that policy does not have it.
+pub(crate) trait Selection: Fn(usize) -> Option<usize> {}
+
+impl<F: Fn(usize) -> Option<usize>> Selection for F {}
 
 #[derive(Clone, Copy)]
 enum MethodFilter<'a> {
@@ -87,11 +90,25 @@ enum MethodFilter<'a> {
 const FALLBACK_METHODS: &[&str] = &["GET", "HEAD", "OPTIONS"];
 
 impl Leaf {
-    fn find(&self, filter: MethodFilter<'_>) -> Option<usize> {
+    fn find(&self, filter: MethodFilter<'_>, selection: &impl Selection) -> Option<usize> {
+        let for_any_method = || self.first(|listed| listed.is_none(), selection);
         match filter {
-            MethodFilter::Method(method) => self.by_method.get(method).copied().or(self.any_method),
-            MethodFilter::Any => self.any_method.or_else(|| self.by_method.values().min().copied()),
+            MethodFilter::Method(method) => {
+                self.first(|listed| listed == Some(method), selection).or_else(for_any_method)
+            }
+            MethodFilter::Any => for_any_method().or_else(|| self.first(|_| true, selection)),
         }
+    }
+
+    /// Of the selected routes with a method that `accepts` accepts, the one that comes first in its policy.
+    fn first(
+        &self,
+        accepts: impl Fn(Option<&str>) -> bool,
+        selection: &impl Selection,
+    ) -> Option<usize> {
+        let accepted = self.0.iter().filter(|(method, _)| accepts(method.as_deref()));
+        let selected = accepted.filter_map(|(_, index)| Some((selection(*index)?, *index)));
+        selected.min().map(|(_, index)| index)
     }
 }
 
@@ -131,10 +148,10 @@ impl Matcher {
             };
             let leaf = root.leaf(route.path.segments());
             if route.methods.is_empty() {
-                leaf.any_method.get_or_insert(index);
+                leaf.0.push((None, index));
             }
             for method in &route.methods {
-                leaf.by_method.entry(method.clone()).or_insert(index);
+                leaf.0.push((Some(method.clone()), index));
             }
         }
         matcher
@@ -142,6 +159,17 @@ impl Matcher {
 
     /// Returns the index of the most specific route.
     pub fn find(&self, host: &str, method: &str, path: &str) -> Option<usize> {
+        self.find_among(host, method, path, &Some)
+    }
+
+    /// Like [`Self::find`], as if the matcher had only the selected routes.
+    pub(crate) fn find_among(
+        &self,
+        host: &str,
+        method: &str,
+        path: &str,
+        selection: &impl Selection,
+    ) -> Option<usize> {
         let path = path.strip_prefix('/')?;
         let host_tree = match self.by_host.is_empty() {
             true => None,
@@ -149,8 +177,8 @@ impl Matcher {
         };
         let find = |filter| {
             host_tree
-                .and_then(|node| node.find(filter, Some(path)))
-                .or_else(|| self.any_host.find(filter, Some(path)))
+                .and_then(|node| node.find(filter, Some(path), selection))
+                .or_else(|| self.any_host.find(filter, Some(path), selection))
         };
         find(MethodFilter::Method(method)).or_else(|| match FALLBACK_METHODS.contains(&method) {
             true => find(MethodFilter::Any),
@@ -173,15 +201,21 @@ impl TreeNode {
     }
 
     /// `path` is the text after the last consumed slash, or `None` at the end of the path.
-    fn find(&self, filter: MethodFilter<'_>, path: Option<&str>) -> Option<usize> {
-        let Some(path) = path else { return self.here.find(filter) };
+    fn find(
+        &self,
+        filter: MethodFilter<'_>,
+        path: Option<&str>,
+        selection: &impl Selection,
+    ) -> Option<usize> {
+        let Some(path) = path else { return self.here.find(filter, selection) };
         let (head, tail) = match path.split_once('/') {
             Some((head, tail)) => (head, Some(tail)),
             None => (path, None),
         };
-        let literal = || self.literals.get(head)?.find(filter, tail);
-        let param = || self.param.as_ref().filter(|_| !head.is_empty())?.find(filter, tail);
-        literal().or_else(param).or_else(|| self.rest.find(filter))
+        let literal = || self.literals.get(head)?.find(filter, tail, selection);
+        let param =
+            || self.param.as_ref().filter(|_| !head.is_empty())?.find(filter, tail, selection);
+        literal().or_else(param).or_else(|| self.rest.find(filter, selection))
     }
 }
 

@@ -14,14 +14,14 @@ use super::{foreign_pattern, path};
 pub const SEGMENTS_MAX: usize = 64;
 
 /// A pattern such as `/accounts/{account}/payments`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct PathPattern {
     text: String,
     segments: Vec<Segment>,
 }
 
 /// The part of a pattern between two slashes.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Segment {
     /// Exactly this text, which is empty after a trailing slash.
     Literal(String),

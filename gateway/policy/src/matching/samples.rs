@@ -391,7 +391,7 @@ mod tests {
     let new = coverage(&after);
                 let is_first =
                     |all: &Coverage, sample: &Sample| all.route_for(&sample.host, &sample.method, &sample.path) == Some(0);
-                let mut others: Vec<_> = old.routes().iter().map(RouteOutline::pattern).collect();
+                let mut others: Vec<_> = old.routes().iter().map(|route| route.pattern()).collect();
                 let samples = Samples::of(&new.routes()[0].pattern(), &others, |sample| is_first(&new, sample));
                 let wanted = (0..samples.list.len()).filter(|at| is_first(&old, &samples.list[*at])).collect();
                 others.retain(|other| other.has_variants && !old.routes_for_variants(other).contains(&0));

@@ -3,7 +3,7 @@
 //!
 //! A variant goes to such a route only if it would otherwise have no route, or a less specific one.
 
-use crate::matching::matcher::{Matcher, RouteMatch};
+use crate::matching::matcher::{Matcher, RouteMatch, Selection};
 use crate::matching::pattern::{PathPattern, Segment};
 use crate::values::method::SAFE_METHODS;
 
@@ -37,13 +37,15 @@ impl Variants {
         method: &str,
         path: &str,
         exact: Option<&RouteMatch>,
+        selection: &impl Selection,
     ) -> Option<usize> {
         if self.routes.is_empty() || SAFE_METHODS.contains(&method) {
             return None;
         }
-        let found = folded_spellings(path)
-            .into_iter()
-            .filter_map(|path| self.routes.get(self.matcher.find(host, method, &path)?));
+        let selection = |index: usize| selection(self.routes[index].0);
+        let found = folded_spellings(path).into_iter().filter_map(|path| {
+            self.routes.get(self.matcher.find_among(host, method, &path, &selection)?)
+        });
         // If `exact` is at least as specific, the operator has made it an exception on purpose, and it keeps the
         // request.
         let fixed_min = exact.map_or(0, |matcher| fixed_segments(&matcher.path) + 1);

@@ -6,7 +6,7 @@
 //! Unlike that setting, this never sends a request to another upstream, never takes one from another guard, and
 //! never serves one that has no route.
 
-use crate::matching::matcher::{Matcher, RouteMatch};
+use crate::matching::matcher::{Matcher, RouteMatch, Selection};
 use crate::matching::pattern::{PathPattern, Segment};
 use crate::matching::variants::folded_spellings;
 use crate::routes::outline::RouteOutline;
@@ -21,23 +21,20 @@ pub(crate) struct Bypasses {
 
 /// What decides whether one route takes a variant from another.
 #[derive(Debug)]
-struct Rival {
+pub(crate) struct Rival {
     is_guarded: bool,
     specificity: (usize, usize),
     endpoints: Vec<String>,
 }
 
 impl Bypasses {
-    pub(crate) fn new(outlines: &[RouteOutline]) -> Self {
+    pub(crate) fn new<'r>(outlines: impl IntoIterator<Item = &'r RouteOutline>) -> Self {
         let mut folded = Vec::new();
         let mut routes = Vec::new();
-        for RouteOutline { matcher, mode, endpoints, .. } in outlines {
+        for outline in outlines {
+            let matcher = &outline.matcher;
             folded.push(RouteMatch { path: matcher.path.in_lower_case(), ..matcher.clone() });
-            routes.push(Rival {
-                is_guarded: mode.is_some(),
-                specificity: specificity(&matcher.path),
-                endpoints: endpoints.clone(),
-            });
+            routes.push(Rival::of(outline));
         }
         Self { matcher: Matcher::new(folded.iter()), routes }
     }
@@ -50,6 +47,7 @@ impl Bypasses {
         method: &str,
         path: &str,
         exact: usize,
+        selection: &impl Selection,
     ) -> Option<usize> {
         if self.routes.get(exact)?.is_guarded || SAFE_METHODS.contains(&method) {
             return None;
@@ -57,20 +55,30 @@ impl Bypasses {
 
         // Of two equally specific routes, `max_by_key` takes the last.
         let spellings = folded_spellings(path).into_iter().rev();
-        let found = spellings.filter_map(|spelling| self.matcher.find(host, method, &spelling));
+        let found = spellings
+            .filter_map(|spelling| self.matcher.find_among(host, method, &spelling, selection));
         found
-            .filter(|index| self.takes_from(*index, exact))
+            .filter(|index| self.routes[*index].takes_from(&self.routes[exact]))
             .max_by_key(|index| self.routes[*index].specificity)
     }
+}
 
-    /// Whether the route at the index `route` gets those variants of its path that the route at `other` matches.
-    pub(crate) fn takes_from(&self, route: usize, other: usize) -> bool {
-        let (route, other) = (&self.routes[route], &self.routes[other]);
+impl Rival {
+    pub(crate) fn of(outline: &RouteOutline) -> Self {
+        Self {
+            is_guarded: outline.mode.is_some(),
+            specificity: specificity(&outline.matcher.path),
+            endpoints: outline.endpoints.clone(),
+        }
+    }
+
+    /// Whether this route gets those variants of its path that `other` matches.
+    pub(crate) fn takes_from(&self, other: &Self) -> bool {
         // An unguarded route that is as specific as the guarded one is an exception that the operator has made.
-        route.is_guarded
+        self.is_guarded
             && !other.is_guarded
-            && route.specificity > other.specificity
-            && share_endpoint(&route.endpoints, &other.endpoints)
+            && self.specificity > other.specificity
+            && share_endpoint(&self.endpoints, &other.endpoints)
     }
 }
 

@@ -9,15 +9,16 @@
 //! A route with `match.variants` also takes its path in any letter case, and with or without a trailing slash. So
 //! does any guarded route, if these requests would otherwise bypass it (see `bypass`).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
+use std::sync::Arc;
 
 use crate::matching::matcher::{Matcher, RouteMatch};
 use crate::matching::pattern::{PathPattern, SEGMENTS_MAX, Segment};
 use crate::matching::requests::RequestPattern;
 use crate::matching::route_index::RouteIndex;
 use crate::matching::variants::{Variants, fixed_segments};
-use crate::routes::bypass::{Bypasses, share_endpoint};
+use crate::routes::bypass::{Bypasses, Rival, share_endpoint};
 use crate::routes::guard::Mode;
 use crate::routes::outline::RouteOutline;
 use crate::routes::policy_set::{PolicySet, Route};
@@ -29,17 +30,28 @@ const USUAL_WRITES: [&str; 4] = ["POST", "PUT", "PATCH", "DELETE"];
 /// All routes of one policy, guarded or not.
 #[derive(Debug)]
 pub struct Coverage {
-    routes: Vec<RouteOutline>,
+    routes: Vec<Arc<RouteOutline>>,
+    /// For each route, whether it may get other spellings of its path.
+    takes_variants: Vec<bool>,
+    table: Arc<RouteTable>,
+    /// For each route of `table`, its position in `routes`.
+    positions: Vec<Option<usize>>,
+}
+
+/// Finds the routes of one or several policies. A route that several of them have is in it once.
+#[derive(Debug)]
+struct RouteTable {
     matcher: Matcher,
     variants: Variants,
     bypasses: Bypasses,
-    /// For each route, whether it may get other spellings of its path.
-    takes_variants: Vec<bool>,
     /// The routes that have no guard, or are in shadow mode.
     unprotected: RouteIndex,
     /// All routes, indexed by their patterns in the form that [`folded`] gives.
     all: RouteIndex,
 }
+
+/// A route of a [`RouteTable`], and whether it may get other spellings of its path.
+type TableEntry = (Arc<RouteOutline>, bool);
 
 /// What a policy does with a write request. The string is the operation of the route that takes the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,26 +91,42 @@ impl Coverage {
 
     /// Builds the coverage from outlines, for routes whose whole policy is not available.
     pub fn new(routes: Vec<RouteOutline>) -> Self {
-        let matcher = Matcher::new(routes.iter().map(|route| &route.matcher));
-        let variants =
-            Variants::new(routes.iter().map(|route| (&route.matcher, route.has_variants)));
-        let bypasses = Bypasses::new(&routes);
-        let takes_variants = which_take_variants(&routes, &bypasses);
+        Self::of_many([routes]).pop().expect("one coverage for each policy")
+    }
 
-        let mut unprotected = RouteIndex::default();
-        for (index, route) in routes.iter().enumerate().filter(|(_, route)| !route.protects()) {
-            unprotected.insert(&route.matcher, index);
+    /// Like [`Self::new`], for each of several policies. The routes that they have in common take memory only once.
+    pub fn of_many(policies: impl IntoIterator<Item = Vec<RouteOutline>>) -> Vec<Self> {
+        let mut entries: Vec<TableEntry> = Vec::new();
+        let mut known = HashMap::new();
+        let mut indices_by_policy = Vec::new();
+        for routes in policies {
+            let takes_variants = which_take_variants(&routes);
+            let mut indices = Vec::with_capacity(routes.len());
+            for entry in routes.into_iter().map(Arc::new).zip(takes_variants) {
+                indices.push(*known.entry(entry).or_insert_with_key(|entry: &TableEntry| {
+                    entries.push(entry.clone());
+                    entries.len() - 1
+                }));
+            }
+            indices_by_policy.push(indices);
         }
-        let mut all = RouteIndex::default();
-        for (index, route) in routes.iter().enumerate() {
-            let pattern = RequestPattern { has_variants: takes_variants[index], ..route.pattern() };
-            folded(&pattern).for_each(|matcher| all.insert(&matcher, index));
+
+        let table = Arc::new(RouteTable::new(&entries));
+        let mut coverages = Vec::new();
+        for indices in indices_by_policy {
+            let mut positions = vec![None; entries.len()];
+            for (position, index) in indices.iter().enumerate() {
+                positions[*index].get_or_insert(position);
+            }
+            let (routes, takes_variants) =
+                indices.iter().map(|index| entries[*index].clone()).unzip();
+            coverages.push(Self { routes, takes_variants, table: Arc::clone(&table), positions });
         }
-        Self { routes, matcher, variants, bypasses, takes_variants, unprotected, all }
+        coverages
     }
 
     /// The routes, in the order in which they were given.
-    pub fn routes(&self) -> &[RouteOutline] {
+    pub fn routes(&self) -> &[Arc<RouteOutline>] {
         &self.routes
     }
 
@@ -111,15 +139,18 @@ impl Coverage {
 
     /// The position of the route that takes this request.
     pub fn route_for(&self, host: &str, method: &str, path: &str) -> Option<usize> {
-        let exact = self.matcher.find(host, method, path);
-        let matcher = exact.and_then(|index| Some(&self.routes.get(index)?.matcher));
-        let variant = self.variants.find(host, method, path, matcher);
-        variant.or_else(|| self.bypasses.guard_for(host, method, path, exact?)).or(exact)
+        let RouteTable { matcher, variants, bypasses, .. } = &*self.table;
+        let position = |index: usize| self.positions[index];
+        let exact = matcher.find_among(host, method, path, &position);
+        let exact_match = exact.and_then(position).map(|exact| &self.routes[exact].matcher);
+        let variant = variants.find(host, method, path, exact_match, &position);
+        let variant = variant.or_else(|| bypasses.guard_for(host, method, path, exact?, &position));
+        variant.or(exact).and_then(position)
     }
 
     /// The positions of the routes that may take some requests of this pattern.
     pub fn routes_near(&self, pattern: &RequestPattern) -> BTreeSet<usize> {
-        folded(pattern).flat_map(|matcher| self.all.candidates(&matcher)).collect()
+        folded(pattern).flat_map(|matcher| self.candidates(&self.table.all, &matcher)).collect()
     }
 
     /// Like [`Self::routes_near`], but narrower if a route with `variants` has exactly this pattern. That route
@@ -144,7 +175,7 @@ impl Coverage {
     pub fn lost_in(&self, after: &Self) -> Vec<GuardedWrites> {
         let mut all_lost = Vec::new();
         for (index, route) in self.routes.iter().enumerate().filter(|(_, route)| route.protects()) {
-            let others = after.unprotected.candidates(&route.matcher).into_iter();
+            let others = after.candidates(&after.table.unprotected, &route.matcher).into_iter();
             let others = others.filter_map(|other| Some(&after.routes.get(other)?.matcher));
             // A route with `variants` may get a request only because a less specific route has its host.
             let near = route.has_variants.then(|| self.routes_near(&route.pattern()));
@@ -164,7 +195,7 @@ impl Coverage {
                         && !wholly_lost.contains(method)
                         && self.find(&sample, method) == Some(index)
                         && after.handling_by(new_route) != Handling::Guarded
-                        && route.may_run_again(&sample, new_route.map(|new| &after.routes[new]))
+                        && route.may_run_again(&sample, new_route.map(|new| &*after.routes[new]))
                         && reported.insert((method, new_route))
                     {
                         lost.entry(new_route).or_default().push(method.to_owned());
@@ -196,6 +227,14 @@ impl Coverage {
         gaps
     }
 
+    /// The sorted positions of this policy's routes in `index` that may overlap with `matcher`.
+    fn candidates(&self, index: &RouteIndex, matcher: &RouteMatch) -> Vec<usize> {
+        let found = index.candidates(matcher).into_iter();
+        let mut positions: Vec<usize> = found.filter_map(|index| self.positions[index]).collect();
+        positions.sort_unstable();
+        positions
+    }
+
     fn find(
         &self,
         ExampleRequest { host, path, .. }: &ExampleRequest,
@@ -216,19 +255,45 @@ impl Coverage {
     }
 }
 
+impl RouteTable {
+    fn new(entries: &[TableEntry]) -> Self {
+        let mut unprotected = RouteIndex::default();
+        let mut all = RouteIndex::default();
+        for (index, (route, takes_variants)) in entries.iter().enumerate() {
+            if !route.protects() {
+                unprotected.insert(&route.matcher, index);
+            }
+            let pattern = RequestPattern { has_variants: *takes_variants, ..route.pattern() };
+            folded(&pattern).for_each(|matcher| all.insert(&matcher, index));
+        }
+
+        let routes = entries.iter().map(|(route, _)| &**route);
+        Self {
+            matcher: Matcher::new(routes.clone().map(|route| &route.matcher)),
+            variants: Variants::new(
+                routes.clone().map(|route| (&route.matcher, route.has_variants)),
+            ),
+            bypasses: Bypasses::new(routes),
+            unprotected,
+            all,
+        }
+    }
+}
+
 /// For each route, whether it has `variants`, or an unguarded route leaves some variants to it.
-fn which_take_variants(routes: &[RouteOutline], bypasses: &Bypasses) -> Vec<bool> {
+fn which_take_variants(routes: &[RouteOutline]) -> Vec<bool> {
     let mut unguarded = RouteIndex::default();
     for (index, route) in routes.iter().enumerate().filter(|(_, route)| route.mode.is_none()) {
         folded(&route.pattern()).for_each(|matcher| unguarded.insert(&matcher, index));
     }
 
-    let takes_variants = |(index, route): (usize, &RouteOutline)| {
+    let takes_variants = |route: &RouteOutline| {
         let pattern = RequestPattern { has_variants: true, ..route.pattern() };
         let mut others = folded(&pattern).flat_map(|matcher| unguarded.candidates(&matcher));
-        route.has_variants || others.any(|other| bypasses.takes_from(index, other))
+        route.has_variants
+            || others.any(|other| Rival::of(route).takes_from(&Rival::of(&routes[other])))
     };
-    routes.iter().enumerate().map(takes_variants).collect()
+    routes.iter().map(takes_variants).collect()
 }
 
 /// The pattern with its path in lower case. With `variants`, a second pattern follows, in which the trailing
@@ -338,8 +403,12 @@ mod tests {
 
     use super::*;
 
-    /// Routes as `KIND MATCH; …`.
     fn coverage(routes: &str) -> Coverage {
+        Coverage::new(outlines(routes))
+    }
+
+    /// Routes as `KIND MATCH; …`.
+    fn outlines(routes: &str) -> Vec<RouteOutline> {
         let route = |text: &str| {
             let (kind, matcher) = text.split_once(' ').expect("a kind and a match");
             RouteOutline {
@@ -354,7 +423,44 @@ mod tests {
                 endpoints: vec![if kind == "elsewhere" { "site" } else { "api" }.to_owned()],
             }
         };
-        Coverage::new(routes.split("; ").map(route).collect())
+        routes.split("; ").map(route).collect()
+    }
+
+    /// The routes of one policy, in any order. Some differ only in their guard, or in the case of their letters.
+    fn any_outlines() -> impl Strategy<Value = Vec<RouteOutline>> {
+        let routes = outlines(
+            "guard POST /a; shadow POST /a; variants POST /a; open POST /a; guard POST /A; guard ANY /a/; \
+             variants PUT /A/{id}; guard POST shop.test/a; open ANY /a/{id}; guard POST /{x}/b; \
+             open ANY /{*rest}; elsewhere ANY /{*rest}; guard POST /{*rest}; open ANY shop.test/{*rest}",
+        );
+        proptest::sample::subsequence(routes, 0..7).prop_shuffle()
+    }
+
+    proptest! {
+        #[test]
+        fn policies_that_share_their_routes_decide_as_each_does_alone(
+            policies in proptest::collection::vec(any_outlines(), 2..5),
+        ) {
+            let shared = Coverage::of_many(policies.clone());
+            let alone: Vec<_> = policies.into_iter().map(Coverage::new).collect();
+            prop_assert_eq!(shared[0].lost_in(&shared[1]), alone[0].lost_in(&alone[1]));
+
+            for (shared, alone) in shared.iter().zip(&alone) {
+                for host in ["", "shop.test"] {
+                    for method in ["POST", "PUT", "GET"] {
+                        for path in ["/a", "/A", "/a/", "/A/", "/a/b", "/A/b/", "/c"] {
+                            let expected = alone.route_for(host, method, path);
+                            prop_assert_eq!(shared.route_for(host, method, path), expected);
+                        }
+                    }
+                }
+                for position in 0..alone.routes().len() {
+                    let pattern = alone.pattern_of(position);
+                    prop_assert_eq!(shared.routes_near(&pattern), alone.routes_near(&pattern));
+                    prop_assert!(shared.pattern_of(position) == pattern);
+                }
+            }
+        }
     }
 
     #[test]

@@ -221,7 +221,7 @@ pub enum OnPluginError {
 }
 
 /// Whether a guard is enforced.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Mode {
     /// The guard is enforced.
     Enforce,

@@ -4,7 +4,7 @@ use crate::matching::matcher::RouteMatch;
 use crate::routes::guard::Mode;
 
 /// The parts of a route that are needed to compare two sets of routes.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct RouteOutline {
     /// The name of its operation.
     pub operation: String,

@@ -79,8 +79,10 @@ impl Router {
     ) -> Option<MatchedRoute<'a>> {
         let exact_index = self.matcher.find(host, method, path);
         let exact = exact_index.and_then(|index| routes.get(index));
-        let variant = self.variants.find(host, method, path, exact.map(|route| &route.matcher));
-        let variant = variant.or_else(|| self.bypasses.guard_for(host, method, path, exact_index?));
+        let variant =
+            self.variants.find(host, method, path, exact.map(|route| &route.matcher), &Some);
+        let variant =
+            variant.or_else(|| self.bypasses.guard_for(host, method, path, exact_index?, &Some));
         let route = variant.and_then(|index| routes.get(index)).or(exact)?;
         Some(MatchedRoute { route, params: route.matcher.path.params(path) })
     }

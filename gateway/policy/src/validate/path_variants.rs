@@ -33,8 +33,9 @@ pub(super) fn warn(routes: &[CheckedRoute], report: &Report) {
         for host in &hosts {
             let displaced_route = |method: &str| {
                 let (of_host, other) = known[matcher.find(host, method, &path)?];
-                let is_taken = variant_routes.find(host, method, &path, Some(&other.matcher))
-                    == Some(position);
+                let is_taken =
+                    variant_routes.find(host, method, &path, Some(&other.matcher), &Some)
+                        == Some(position);
                 let has_own_upstream = !other.upstream.shares_endpoint(&route.upstream);
                 (is_taken && other.matcher.host.is_some() && has_own_upstream).then_some(of_host)
             };

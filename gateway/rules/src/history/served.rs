@@ -2,10 +2,11 @@
 //! *rules* (sets of key settings) by which each route stored its records.
 
 use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use oncegate_policy::matching::Sample;
-use oncegate_policy::routes::{Coverage, Mode, RouteOutline};
+use oncegate_policy::routes::{Coverage, Mode};
 
 use crate::policy::SecretMarks;
 use crate::route::RouteRules;
@@ -26,25 +27,18 @@ pub struct ServedPolicy {
     pub definitions: Definitions,
     /// Which route got which request.
     pub coverage: Coverage,
-    /// The rules of each route, in the order of `coverage`. `None` for an unguarded route.
-    pub routes: Vec<Option<RouteRules>>,
+    /// The rules of each route, in the order of `coverage`. `None` for an unguarded route. Stored policies
+    /// share the rules of equal routes.
+    pub routes: Vec<Option<Arc<RouteRules>>>,
     /// For each operation, the positions of the routes that have a rule with it.
     by_operation: HashMap<String, Vec<usize>>,
 }
 
 impl ServedPolicy {
-    pub(super) fn new(routes: Vec<(RouteOutline, Option<RouteRules>)>) -> Self {
-        let (outlines, mut routes): (_, Vec<Option<RouteRules>>) = routes.into_iter().unzip();
-        let coverage = Coverage::new(outlines);
-        for (position, route) in routes.iter_mut().enumerate() {
-            if let Some(route) = route {
-                route.has_variants = coverage.pattern_of(position).has_variants;
-            }
-        }
-
+    pub(super) fn new(coverage: Coverage, routes: Vec<Option<Arc<RouteRules>>>) -> Self {
         let mut by_operation = HashMap::<_, Vec<usize>>::new();
         for (position, route) in routes.iter().enumerate() {
-            for rule in route.iter().flat_map(RouteRules::all) {
+            for rule in route.iter().flat_map(|route| route.all()) {
                 by_operation.entry(rule.operation.clone()).or_default().push(position);
             }
         }
@@ -67,13 +61,13 @@ impl ServedPolicy {
     /// The route that has guarded this request.
     pub(super) fn route_for(&self, request: &Sample) -> Option<&RouteRules> {
         let position = self.coverage.route_for(&request.host, &request.method, &request.path)?;
-        self.routes.get(position)?.as_ref()
+        self.routes.get(position)?.as_deref()
     }
 
     /// The routes that have this operation, as their own or in an overlap.
     pub(crate) fn routes_with(&self, operation: &str) -> impl Iterator<Item = &RouteRules> {
         let positions = self.by_operation.get(operation).into_iter().flatten();
-        positions.filter_map(|position| self.routes.get(*position)?.as_ref())
+        positions.filter_map(|position| self.routes.get(*position)?.as_deref())
     }
 
     /// Whether `other` has the same routes, with a guard or shadow mode in the same places.

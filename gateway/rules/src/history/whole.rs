@@ -5,15 +5,16 @@
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use oncegate_policy::matching::RequestPattern;
-use oncegate_policy::routes::{Guard, Mode, RouteOutline};
+use oncegate_policy::routes::{Coverage, Guard, Mode, RouteOutline};
 
 use super::key_history::{Extent, KeyHistory};
 use super::served::ServedPolicy;
 use super::service::{Service, classify, of_this_service};
-use crate::policy::Policy;
+use crate::policy::{Policy, SecretMarks};
 use crate::route::RouteRules;
 use crate::rule::{Callers, Form, Rule, Secrets};
 use crate::stored::policy_history::{ACTIVE_WINDOW, Usage, in_force};
@@ -47,8 +48,8 @@ impl History {
     pub fn new(source: KeyHistory, after: Policy<'_>) -> Self {
         let secrets = &after.settings.secrets;
         // Compatible secrets lose no keys, so they count as equal.
-        Self::with(source, after, |set, rule| {
-            if secrets.is_compatible_with(&set.secrets) {
+        Self::with(source, after, |earlier, rule| {
+            if secrets.is_compatible_with(earlier) {
                 rule.secrets = Some(Secrets::of_gateway(&secrets.current));
             }
         })
@@ -65,20 +66,21 @@ impl History {
     /// The history of a serving policy of which only the *epochs* are known, as in a saved `/status`. An epoch
     /// describes the key settings of a route, but not its retention or its overlaps.
     pub(crate) fn of_epochs(routes: Vec<(RouteOutline, Option<Epoch>)>) -> Self {
-        let rules = |outline: &RouteOutline, epoch: Epoch| RouteRules {
+        let (outlines, epochs): (_, Vec<Option<Epoch>>) = routes.into_iter().unzip();
+        let coverage = Coverage::new(outlines);
+        let rules = |position: usize, epoch: Epoch| RouteRules {
             own: epoch.rule(Form::Status),
             overlaps: Vec::new(),
-            has_variants: outline.has_variants,
-            is_shadow: outline.mode == Some(Mode::Shadow),
+            has_variants: coverage.pattern_of(position).has_variants,
+            is_shadow: coverage.routes()[position].mode == Some(Mode::Shadow),
             record_lifetime: None,
             refusal_period: Duration::ZERO,
         };
-        let routes = routes.into_iter().map(|(outline, epoch)| {
-            let rules = epoch.map(|epoch| rules(&outline, epoch));
-            (outline, rules)
-        });
+        let routes = epochs.into_iter().enumerate();
+        let routes =
+            routes.map(|(position, epoch)| Some(Arc::new(rules(position, epoch?)))).collect();
         Self {
-            policies: vec![ServedPolicy::new(routes.collect())],
+            policies: vec![ServedPolicy::new(coverage, routes)],
             form: Form::Status,
             extent: Extent::Partial,
             complete_since: None,
@@ -89,8 +91,12 @@ impl History {
         }
     }
 
-    /// Builds the history. `adjust` is called for each rule, together with the stored policy that has the rule.
-    fn with(source: KeyHistory, after: Policy<'_>, adjust: impl Fn(&RuleSet, &mut Rule)) -> Self {
+    /// Builds the history. `adjust` is called for each rule, together with the secrets of its policy.
+    fn with(
+        source: KeyHistory,
+        after: Policy<'_>,
+        adjust: impl Fn(&SecretMarks, &mut Rule),
+    ) -> Self {
         let KeyHistory { serving, mut stored, extent, dead_scopes, without_records, is_of_files } =
             source;
         stored.sort_by_key(|(usage, _)| Reverse((usage.used, usage.since)));
@@ -107,19 +113,15 @@ impl History {
             .filter_map(|route| Some((route.operation.as_str(), route.guard.as_ref()?)))
             .collect();
         let stored = stored.into_iter().map(|(usage, set)| (Some(usage), set)).zip(is_relevant);
-        let mut policies = Vec::new();
-        for ((usage, set), is_relevant) in
-            serving.map(|set| ((None, set), true)).into_iter().chain(stored)
-        {
-            // A policy without guards does not show its service. It counts if the new policy returns to it.
-            if !is_relevant && set.operations().next().is_some() {
-                continue;
-            }
-            let mut routes = set.routes(|operation| guards.get(operation).copied());
-            let guarded = routes.iter_mut().filter_map(|(_, rules)| rules.as_mut());
-            guarded.flat_map(RouteRules::all_mut).for_each(|rule| adjust(&set, rule));
+        let mut sets: Vec<_> =
+            serving.map(|set| ((None, set), true)).into_iter().chain(stored).collect();
+        // A policy without guards does not show its service. It counts if the new policy returns to it.
+        sets.retain(|((_, set), is_relevant)| *is_relevant || set.operations().next().is_none());
 
-            let mut policy = ServedPolicy::new(routes);
+        let rule_sets: Vec<&RuleSet> = sets.iter().map(|((_, set), _)| set).collect();
+        let served = read_routes(&rule_sets, &guards, adjust);
+        let mut policies = Vec::new();
+        for (((usage, set), is_relevant), mut policy) in sets.into_iter().zip(served) {
             policy.usage = usage;
             policy.secrets = set.secrets;
             policy.records = set.records;
@@ -207,4 +209,31 @@ impl History {
     pub(super) fn is_complete_since(&self, policy: &ServedPolicy) -> bool {
         !policy.is_stored() || self.extent != Extent::Partial
     }
+}
+
+/// Reads the routes of each rule set. What the sets [share](RuleSet::share_routes) stays shared, so that many similar
+/// policies take little more memory than one. `guards` has those of the new policy, by operation.
+fn read_routes(
+    sets: &[&RuleSet],
+    guards: &HashMap<&str, &Guard>,
+    adjust: impl Fn(&SecretMarks, &mut Rule),
+) -> Vec<ServedPolicy> {
+    let outlines = sets.iter().map(|set| set.outlines(|operation| guards.get(operation).copied()));
+    let mut known_rules = HashMap::new();
+    let mut policies = Vec::new();
+    for (set, coverage) in sets.iter().zip(Coverage::of_many(outlines)) {
+        let mut routes = Vec::new();
+        for (position, route) in set.routes().enumerate() {
+            let has_variants = coverage.pattern_of(position).has_variants;
+            let key = (std::ptr::from_ref(route), has_variants, &set.secrets);
+            let rules: &Option<Arc<RouteRules>> = known_rules.entry(key).or_insert_with(|| {
+                let mut rules = route.rules(has_variants)?;
+                rules.all_mut().for_each(|rule| adjust(&set.secrets, rule));
+                Some(Arc::new(rules))
+            });
+            routes.push(rules.clone());
+        }
+        policies.push(ServedPolicy::new(coverage, routes));
+    }
+    policies
 }

@@ -28,12 +28,12 @@ const BEFORE_TENANT: &str = " with tenant ";
 const OWN_SECRET: &str = "fingerprint ";
 
 /// The epoch of one rule, part by part.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Epoch(BTreeMap<String, EpochPart>);
 
 /// One setting, as text and as digests. `sha256` is the `value` of [`Digests`], which also explains
 /// `same_as` and `of_keys`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct EpochPart {
     #[serde(rename = "says")]
     text: String,

@@ -4,13 +4,15 @@
 //! Later policies are compared with it, to check that they still find its records. Gateways of other releases read
 //! and write it too, so several fields are optional, or repeat others in an older form.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
+use std::ops::Deref;
+use std::sync::Arc;
 use std::time::Duration;
 
 use oncegate_core::hex;
 use oncegate_policy::matching::{PathPattern, RouteMatch};
 use oncegate_policy::routes::{Guard, Mode, Route, RouteOutline, record_lifetime};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use sha2::{Digest, Sha256};
 
 use super::definitions::Definitions;
@@ -30,7 +32,7 @@ pub struct RuleSet {
     /// `NAME MARK, …` for the secrets that plugins may use. A *mark* is a short digest of a secret.
     plugin_secrets: String,
     pub(crate) secrets: SecretMarks,
-    routes: Vec<StoredRoute>,
+    routes: Vec<SharedRoute>,
     /// The plugins and authenticators that the rules name. Releases up to 0.5.0 neither write nor read them.
     #[serde(default)]
     pub(crate) definitions: Definitions,
@@ -39,8 +41,8 @@ pub struct RuleSet {
     pub(crate) records: RecordsMade,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
-struct StoredRoute {
+#[derive(Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct StoredRoute {
     host: Option<String>,
     methods: Vec<String>,
     path: String,
@@ -52,7 +54,7 @@ struct StoredRoute {
     endpoints: Option<Vec<String>>,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 struct StoredGuard {
     operation: String,
     /// The settings of the route's own rule that decide identities and fingerprints.
@@ -79,6 +81,14 @@ struct StoredGuard {
     #[serde(default)]
     has_variants: bool,
 }
+
+/// A route that several rule sets can share in memory. It is stored like the route itself.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct SharedRoute(Arc<StoredRoute>);
+
+/// The routes of the rule sets that have been read. Successive policies have most of their routes in common.
+#[derive(Default)]
+pub struct KnownRoutes(HashSet<SharedRoute>);
 
 /// The scope under which a rule set has stored the records of one operation.
 #[derive(Clone, Debug)]
@@ -114,7 +124,7 @@ impl RuleSet {
             versions: (BUILTIN_VERSION, FINGERPRINT_VERSION),
             plugin_secrets: policy.settings.plugin_marks(|_| true).join(", "),
             secrets: policy.settings.secrets.clone(),
-            routes: routes.collect(),
+            routes: routes.map(|route| SharedRoute(Arc::new(route))).collect(),
             definitions: Definitions::of(policy.set),
             records: RecordsMade::default(),
         }
@@ -124,6 +134,17 @@ impl RuleSet {
     #[must_use]
     pub fn with_records(self, records: RecordsMade) -> Self {
         Self { records, ..self }
+    }
+
+    /// Replaces each route with an equal one of `known`, or adds it there. Each then takes memory only once.
+    pub fn share_routes(&mut self, known: &mut KnownRoutes) {
+        for route in &mut self.routes {
+            if let Some(equal) = known.0.get(&*route) {
+                *route = equal.clone();
+            } else {
+                known.0.insert(route.clone());
+            }
+        }
     }
 
     /// Returns the name under which the rule set is stored, which is a short digest, and its JSON text.
@@ -167,12 +188,17 @@ impl RuleSet {
         self.routes.len()
     }
 
-    /// All routes, each with its rules if it is guarded. Releases up to 0.4.0 do not store `mode` and `variants`.
+    /// The routes whose paths this release can read, in the order of [`Self::outlines`].
+    pub(crate) fn routes(&self) -> impl Iterator<Item = &StoredRoute> {
+        self.routes.iter().map(|route| &**route).filter(|route| route.matcher().is_some())
+    }
+
+    /// The outlines of the routes. Releases up to 0.4.0 do not store `mode` and `variants`.
     /// The best guess is then the guard that `current_guard` returns for the same operation.
-    pub(crate) fn routes<'a>(
+    pub(crate) fn outlines<'a>(
         &self,
         current_guard: impl Fn(&str) -> Option<&'a Guard>,
-    ) -> Vec<(RouteOutline, Option<RouteRules>)> {
+    ) -> Vec<RouteOutline> {
         let mode_and_variants =
             |guard: &StoredGuard| match (guard.is_shadow, current_guard(&guard.operation)) {
                 (None, Some(current)) => (current.mode, current.matches_variants),
@@ -185,15 +211,13 @@ impl RuleSet {
             let guard = route.guard.as_ref();
             let known = guard.map(|guard| &guard.endpoints).or(route.endpoints.as_ref()).cloned();
             let (mode, has_variants) = guard.map(mode_and_variants).unzip();
-            let outline = RouteOutline {
+            Some(RouteOutline {
                 operation: guard.map(|guard| guard.operation.clone()).unwrap_or_default(),
                 matcher: route.matcher()?,
                 has_variants: has_variants.unwrap_or_default(),
                 mode,
                 endpoints: known.unwrap_or_else(|| of_guards.iter().copied().cloned().collect()),
-            };
-            let rules = guard.map(|guard| guard.rules(&route.path, outline.has_variants));
-            Some((outline, rules))
+            })
         });
         routes.collect()
     }
@@ -203,7 +227,32 @@ impl RuleSet {
     }
 }
 
+impl Deref for SharedRoute {
+    type Target = StoredRoute;
+
+    fn deref(&self) -> &StoredRoute {
+        &self.0
+    }
+}
+
+impl Serialize for SharedRoute {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        StoredRoute::serialize(self, serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for SharedRoute {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        StoredRoute::deserialize(deserializer).map(|route| Self(Arc::new(route)))
+    }
+}
+
 impl StoredRoute {
+    /// `None` for an unguarded route. `has_variants` says whether it may get other spellings of its path.
+    pub(crate) fn rules(&self, has_variants: bool) -> Option<RouteRules> {
+        Some(self.guard.as_ref()?.rules(&self.path, has_variants))
+    }
+
     fn matcher(&self) -> Option<RouteMatch> {
         let path = PathPattern::parse(&self.path).ok()?;
         Some(RouteMatch { host: self.host.clone(), methods: self.methods.clone(), path })

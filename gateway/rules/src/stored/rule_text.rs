@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::rule::{Rule, Toml};
 
 /// Times are in milliseconds.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct RuleText {
     plugins: Vec<String>,
     scope: String,

@@ -46,7 +46,7 @@ fn a_status_has_the_epochs_of_earlier_releases() {
 #[test]
 fn a_stored_rule_is_read_back_as_it_was() {
     let stored: RuleSet = serde_json::from_str(RULE_SET).expect("a rule set");
-    let read: Vec<_> = stored.routes(|_| None).into_iter().filter_map(|(_, rules)| rules).collect();
+    let read: Vec<_> = stored.routes().filter_map(|route| route.rules(false)).collect();
     let written = routes_of(&example(), Form::Stored);
     let [read, written] =
         [&read, &written].map(|routes| routes.iter().flat_map(RouteRules::all).collect::<Vec<_>>());

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use oncegate_rules::policy::SecretMarks;
 use oncegate_rules::stored::policy_history::{PolicyHistory, Usage, WRITTEN_EVERY};
-use oncegate_rules::stored::{RuleSet, ScopeUse};
+use oncegate_rules::stored::{KnownRoutes, RuleSet, ScopeUse};
 use oncegate_store::Error;
 use oncegate_store::metadata_names::{POLICY_HISTORY, RULES_PREFIX};
 
@@ -47,10 +47,12 @@ pub(crate) struct StoredHistory {
 pub(crate) async fn load(store: &MeteredStore) -> Result<Option<StoredHistory>, Error> {
     let Some(history) = read(store).await? else { return Ok(None) };
     let mut rules = Vec::new();
+    let mut known_routes = KnownRoutes::default();
     for (set, used) in &history.sets {
         let text = store.metadata(&rules_of(set)).await?;
         match text.map(|text| serde_json::from_slice::<RuleSet>(&text)) {
-            Some(Ok(written)) => {
+            Some(Ok(mut written)) => {
+                written.share_routes(&mut known_routes);
                 let made = records_made::load(store, set).await?;
                 rules.push((used.clone(), written.with_records(made)));
             }

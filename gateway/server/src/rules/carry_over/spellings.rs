@@ -48,7 +48,7 @@ pub(super) fn is_exact(verdict: &Verdict<'_>, old_rules: &[&OldRule<'_>]) -> boo
 fn may_have_had(old: &OldRule<'_>, pattern: &RequestPattern) -> bool {
     let policy = old.from.policy;
     let positions = policy.coverage.routes_for_variants(pattern).into_iter();
-    let mut routes = positions.filter_map(|position| policy.routes[position].as_ref());
+    let mut routes = positions.filter_map(|position| policy.routes[position].as_deref());
     routes.any(|route| std::ptr::eq(route, old.from.rules))
         && !old.rule.requests.except.contains(pattern)
 }
