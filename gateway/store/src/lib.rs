@@ -10,15 +10,15 @@
 //! - [`EmbeddedStore`]: on the local disk, for one gateway. Durable before it answers.
 //! - [`RedisStore`]: shared by many gateways.
 //! - [`PostgresStore`]: shared by many gateways, on disk.
-//! - [`MemoryStore`] and [`FaultyStore`]: for tests.
+//! - `MemoryStore` and `FaultyStore`: for tests, with the feature `testing`.
 //! - [`SealedStore`]: a wrapper that encrypts what any of them keeps.
 //!
 //! The first three are also a [`RawStore`], to copy one into another.
 //!
 //! # The contract
 //!
-//! Every store keeps these clauses. [`mod@conformance`] has a test for each, and every store and
-//! wrapper runs them all.
+//! Every store keeps these clauses. The module `conformance` has a test for each, and every store
+//! and wrapper runs them all.
 //!
 //! - **S1** Of any number of concurrent reservations for one identity, exactly one proceeds. The
 //!   others get the verdict of its record.
@@ -66,17 +66,20 @@
 mod backoff;
 mod clock;
 mod confirmation;
+#[cfg(feature = "testing")]
 pub mod conformance;
 mod cursor;
 mod embedded;
 mod error;
 mod event;
+#[cfg(feature = "testing")]
 mod faulty;
 mod heartbeat;
 mod label;
 mod ledger;
 mod listing;
 mod macros;
+#[cfg(feature = "testing")]
 mod memory;
 mod metadata;
 mod postgres;
@@ -101,11 +104,13 @@ pub use crate::clock::Clock;
 pub use crate::embedded::{BACKUP_METADATA, Backup, DiskSpace, EmbeddedOptions, EmbeddedStore};
 pub use crate::error::{Certainty, Error, ErrorKind};
 pub use crate::event::{TypedEvent, apply};
+#[cfg(feature = "testing")]
 pub use crate::faulty::{Fault, FaultPlan, FaultyStore};
 pub use crate::heartbeat::{HEARTBEAT_TTL, Heartbeat};
 pub use crate::label::{LABEL_BYTES_MAX, Label};
 pub use crate::ledger::{LEDGER_HOURS, LedgerPage};
 pub use crate::listing::{Listing, list_all};
+#[cfg(feature = "testing")]
 pub use crate::memory::MemoryStore;
 pub use crate::metadata::{MetadataKind, names as metadata_names};
 pub use crate::postgres::{PostgresConfig, PostgresStore, TableCreation};

@@ -1,7 +1,6 @@
 //! The in-memory store: hash maps behind a mutex, changed by the state machine of `oncegate-core`.
 //!
-//! It is for tests and for trying a policy. It loses everything when the process ends, so the
-//! gateway does not offer it.
+//! It is for tests. It loses everything when the process ends, so the gateway does not offer it.
 
 use std::collections::HashMap;
 use std::time::Duration;

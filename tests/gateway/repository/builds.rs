@@ -64,3 +64,13 @@ fn plain_cargo_builds_neither_the_kafka_client_nor_the_benchmarks() {
         assert!(whole_suite.iter().any(is_package) && !plain.iter().any(is_package), "{package}");
     }
 }
+
+#[test]
+fn the_gateway_alone_is_built_without_the_stores_for_tests() {
+    let has_them = |selection: &[&str]| {
+        let packages = dependencies(selection);
+        let store = packages.iter().find(|line| line.starts_with("oncegate-store "));
+        store.expect("the store").ends_with(" testing")
+    };
+    assert!(!has_them(&["--package=oncegate", "--edges=no-dev"]) && has_them(&["--workspace"]));
+}
