@@ -90,6 +90,7 @@ mod sealed;
 mod subscription;
 mod warning;
 mod watch;
+mod whole_listing;
 
 use std::time::Duration;
 
@@ -109,7 +110,7 @@ pub use crate::faulty::{Fault, FaultPlan, FaultyStore};
 pub use crate::heartbeat::{HEARTBEAT_TTL, Heartbeat};
 pub use crate::label::{LABEL_BYTES_MAX, Label};
 pub use crate::ledger::{LEDGER_HOURS, LedgerPage};
-pub use crate::listing::{Listing, list_all};
+pub use crate::listing::Listing;
 #[cfg(feature = "testing")]
 pub use crate::memory::MemoryStore;
 pub use crate::metadata::{MetadataKind, names as metadata_names};
@@ -125,6 +126,7 @@ pub use crate::sealed::{
 pub use crate::subscription::{SUBSCRIPTION_BYTES_MAX, Subscription};
 pub use crate::warning::{StoreWarning, WarningKind};
 pub use crate::watch::Watch;
+pub use crate::whole_listing::list_all;
 
 /// The future that a [`Store`] call returns.
 pub type StoreFuture<'a, V> = BoxFuture<'a, Result<V, Error>>;

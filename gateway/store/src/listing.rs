@@ -1,11 +1,8 @@
 //! Paginated listings, for stores that are too large to scan in one call.
 
-use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use oncegate_core::{Identity, Record};
-
-use crate::{Error, ScanFilter, Store};
 
 /// How long a store searches before it returns a part. The operators' tools time out after 30 s.
 pub(crate) const PART_TIMEOUT: Duration = Duration::from_secs(5);
@@ -17,26 +14,6 @@ pub struct Listing {
     pub records: Vec<(Identity, Record)>,
     /// The cursor for the next [`Store::list`](crate::Store::list); `None` at the end.
     pub next: Option<String>,
-}
-
-/// Up to `limit` records that match the filter, from as many parts as that takes.
-pub async fn list_all(
-    store: &dyn Store,
-    limit: usize,
-    filter: ScanFilter,
-) -> Result<Vec<(Identity, Record)>, Error> {
-    let mut records = Vec::new();
-    // Two parts may have the same record.
-    let mut known = HashSet::new();
-    let mut from = None;
-    loop {
-        let part = store.list(from.as_deref(), limit - records.len(), filter).await?;
-        records.extend(part.records.into_iter().filter(|(id, _)| known.insert(*id)));
-        from = part.next;
-        if from.is_none() || records.len() >= limit {
-            return Ok(records);
-        }
-    }
 }
 
 /// The limits of one part.

@@ -26,8 +26,8 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 const PAUSE_MAX: Duration = Duration::from_millis(5);
 
 /// Why a list was not read or changed: the code of the store's error.
-pub(crate) type Failure = &'static str;
-const TIMED_OUT: Failure = "timed-out";
+pub(crate) type FailureCode = &'static str;
+const TIMED_OUT: FailureCode = "timed-out";
 
 /// A caller's list, as one request has read it.
 pub(crate) struct Recalled {
@@ -49,10 +49,10 @@ impl Recalled {
 type Edit = Box<dyn Fn(&mut Deliveries, &Deliveries) + Send + Sync>;
 
 /// The change of one request, which waits for the result.
-struct Change {
+struct QueuedChange {
     recalled: Arc<Recalled>,
     edit: Edit,
-    result: oneshot::Sender<Result<(), Failure>>,
+    result: oneshot::Sender<Result<(), FailureCode>>,
 }
 
 /// The lists of all callers.
@@ -60,7 +60,7 @@ pub(crate) struct DeliveryLists {
     store: Arc<MeteredStore>,
     tasks: TaskTracker,
     /// The queue of each running writer, by the name of its list. It has no limit, because every request in it waits.
-    queues: Mutex<HashMap<Arc<str>, mpsc::UnboundedSender<Change>>>,
+    queues: Mutex<HashMap<Arc<str>, mpsc::UnboundedSender<QueuedChange>>>,
 }
 
 impl DeliveryLists {
@@ -68,7 +68,7 @@ impl DeliveryLists {
         Self { store, tasks, queues: Mutex::default() }
     }
 
-    pub(crate) async fn read(&self, name: Arc<str>) -> Result<Recalled, Failure> {
+    pub(crate) async fn read(&self, name: Arc<str>) -> Result<Recalled, FailureCode> {
         let stored = bounded(self.store.metadata(&name)).await?;
         let seen = Deliveries::parse(stored.as_deref().unwrap_or_default());
         Ok(Recalled { name, stored, seen })
@@ -79,9 +79,9 @@ impl DeliveryLists {
         self: &Arc<Self>,
         recalled: Arc<Recalled>,
         edit: impl Fn(&mut Deliveries, &Deliveries) + Send + Sync + 'static,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), FailureCode> {
         let (result, written) = oneshot::channel();
-        self.enqueue(Change { recalled, edit: Box::new(edit), result });
+        self.enqueue(QueuedChange { recalled, edit: Box::new(edit), result });
         match timeout(TIMEOUT, written).await {
             Ok(Ok(result)) => result,
             Ok(Err(_)) | Err(_) => Err(TIMED_OUT),
@@ -89,7 +89,7 @@ impl DeliveryLists {
     }
 
     /// Passes the change to the writer of its list, or starts one.
-    fn enqueue(self: &Arc<Self>, mut change: Change) {
+    fn enqueue(self: &Arc<Self>, mut change: QueuedChange) {
         let name = Arc::clone(&change.recalled.name);
         let mut queues = self.queues.lock();
         if let Some(queue) = queues.get(&name) {
@@ -110,8 +110,8 @@ impl DeliveryLists {
     async fn write_in_turns(
         self: Arc<Self>,
         name: Arc<str>,
-        first: Change,
-        mut queue: mpsc::UnboundedReceiver<Change>,
+        first: QueuedChange,
+        mut queue: mpsc::UnboundedReceiver<QueuedChange>,
     ) {
         let mut expected = first.recalled.stored.clone();
         let mut changes = vec![first];
@@ -123,14 +123,14 @@ impl DeliveryLists {
 
             if !changes.is_empty() {
                 let turn = bounded(self.turn(&name, expected.take(), &changes)).await;
-                if !matches!(turn, Ok(Attempt::Conflict)) {
+                if !matches!(turn, Ok(WriteAttempt::Conflict)) {
                     let result = turn.as_ref().map(drop).map_err(|failure| *failure);
                     for change in changes.drain(..) {
                         // Its request may have left.
                         let _ = change.result.send(result);
                     }
                 }
-                if let Ok(Attempt::Written(stored)) = turn {
+                if let Ok(WriteAttempt::Written(stored)) = turn {
                     expected = Some(stored);
                 }
             }
@@ -143,7 +143,7 @@ impl DeliveryLists {
     }
 
     /// Removes the writer's queue, unless a change has arrived in it.
-    fn retire(&self, name: &str, queue: &mpsc::UnboundedReceiver<Change>) -> bool {
+    fn retire(&self, name: &str, queue: &mpsc::UnboundedReceiver<QueuedChange>) -> bool {
         let mut queues = self.queues.lock();
         queue.is_empty() && queues.remove(name).is_some()
     }
@@ -153,10 +153,10 @@ impl DeliveryLists {
         &self,
         name: &str,
         expected: Value,
-        changes: &[Change],
-    ) -> Result<Attempt, Error> {
+        changes: &[QueuedChange],
+    ) -> Result<WriteAttempt, Error> {
         let attempt = self.attempt(name, expected, changes).await?;
-        if matches!(attempt, Attempt::Written(_)) {
+        if matches!(attempt, WriteAttempt::Written(_)) {
             return Ok(attempt);
         }
         // `expected` may be out of date, so only the stored list can show that there is nothing to change.
@@ -169,23 +169,23 @@ impl DeliveryLists {
         &self,
         name: &str,
         before: Value,
-        changes: &[Change],
-    ) -> Result<Attempt, Error> {
+        changes: &[QueuedChange],
+    ) -> Result<WriteAttempt, Error> {
         let original = Deliveries::parse(before.as_deref().unwrap_or_default());
         let mut list = original.clone();
         for change in changes {
             (change.edit)(&mut list, &change.recalled.seen);
         }
         let Some((after, kept)) = list.to_stored(clock::now()).filter(|_| list != original) else {
-            return Ok(Attempt::Unchanged);
+            return Ok(WriteAttempt::Unchanged);
         };
 
         let is_written = self.store.swap_metadata(name, before, Some(after.clone()), kept).await?;
-        Ok(if is_written { Attempt::Written(after) } else { Attempt::Conflict })
+        Ok(if is_written { WriteAttempt::Written(after) } else { WriteAttempt::Conflict })
     }
 }
 
-enum Attempt {
+enum WriteAttempt {
     /// The store now has these bytes.
     Written(Vec<u8>),
     /// The list already has all the changes.
@@ -197,7 +197,7 @@ enum Attempt {
 /// Runs store calls within [`TIMEOUT`].
 pub(crate) async fn bounded<T>(
     calls: impl Future<Output = Result<T, Error>>,
-) -> Result<T, Failure> {
+) -> Result<T, FailureCode> {
     timeout(TIMEOUT, calls).await.map_err(|_| TIMED_OUT)?.map_err(|error| error.code())
 }
 

@@ -3,10 +3,10 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use redis::{Cmd, RedisWrite, Script};
+use redis::{Arg, Cmd, RedisWrite, Script};
 
 use super::keyspace::{LABEL_SUFFIX, MARKER_SUFFIX};
-use super::scripts::ScriptArgs;
+use super::scripts::{SCRIPTS, ScriptArgs};
 
 /// The script and its arguments. `scripts/calls.lua` describes how the script reads them.
 pub(super) struct ScriptCall {
@@ -51,6 +51,22 @@ pub(super) enum Command<'a> {
 }
 
 impl<'a> Command<'a> {
+    /// Whether it only reads values or records.
+    pub(super) fn is_read(self) -> bool {
+        let command = match self {
+            Self::Single(command) | Self::Bulk(command) => command,
+            Self::Batchable(call) => return std::ptr::eq(call.script, &SCRIPTS.get),
+        };
+        let mut words = command.args_iter();
+        match (words.next(), words.next()) {
+            (Some(Arg::Simple(b"GET")), _) => true,
+            (_, Some(Arg::Simple(hash))) => [&SCRIPTS.peek, &SCRIPTS.read]
+                .iter()
+                .any(|script| hash == script.get_hash().as_bytes()),
+            _ => false,
+        }
+    }
+
     /// The Redis command for sending this outside of a batch.
     pub(super) fn alone(self) -> Cow<'a, Cmd> {
         match self {

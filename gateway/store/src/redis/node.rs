@@ -233,7 +233,7 @@ impl Node {
         // A server whose writes hang still answers the reads that gateways make in the background.
         snapshot.shows_health = snapshot.admission == Admission::HalfOpen
             || self.breaker.is_healthy()
-            || !super::scripts::is_read(command);
+            || !command.is_read();
         snapshot.is_bulk = matches!(command, Command::Bulk(_));
         let answer = deadline.limit(handle.send(command)).await;
         self.handle_result(snapshot, deadline, answer)

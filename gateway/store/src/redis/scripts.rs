@@ -12,7 +12,6 @@ use oncegate_core::{
 };
 use redis::Script;
 
-use super::call::Command;
 use crate::event::TypedEvent;
 use crate::label::{Erase, Label};
 use crate::record::{
@@ -50,22 +49,6 @@ pub(super) static SCRIPTS: LazyLock<Scripts> =
 /// The same scripts with the time as an argument, for tests.
 pub(super) static TEST_SCRIPTS: LazyLock<Scripts> =
     LazyLock::new(|| Scripts::with_clock(include_str!("scripts/test_clock.lua")));
-
-/// Whether the command only reads a value or a record.
-pub(super) fn is_read(command: Command<'_>) -> bool {
-    let command = match command {
-        Command::Single(command) | Command::Bulk(command) => command,
-        Command::Batchable(call) => return std::ptr::eq(call.script, &SCRIPTS.get),
-    };
-    let mut words = command.args_iter();
-    match (words.next(), words.next()) {
-        (Some(redis::Arg::Simple(b"GET")), _) => true,
-        (_, Some(redis::Arg::Simple(hash))) => {
-            [&SCRIPTS.peek, &SCRIPTS.read].iter().any(|script| hash == script.get_hash().as_bytes())
-        }
-        _ => false,
-    }
-}
 
 impl Scripts {
     /// Builds all scripts. `clock` is the Lua code that reads the time.

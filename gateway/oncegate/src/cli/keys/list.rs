@@ -64,7 +64,7 @@ pub(super) struct List {
 }
 
 /// One response of the admin API. `--json` prints the raw JSON, which has all fields that the gateway has sent.
-type Page = Received<RecordList>;
+type ListPage = Received<RecordList>;
 
 /// Prints the pages as one list.
 struct Printer {
@@ -130,7 +130,7 @@ impl List {
         state: &str,
         filters: &str,
         printer: &mut Printer,
-    ) -> Result<Page, Failure> {
+    ) -> Result<ListPage, Failure> {
         let wanted = if self.all { usize::MAX } else { self.limit };
         let is_unknown = self.state == StateFilter::Unknown;
         let mut order = if is_unknown && self.order.is_none() { "&order=oldest" } else { "" };
@@ -143,7 +143,7 @@ impl List {
         loop {
             let limit = PAGE_RECORDS.min(wanted - printer.count);
             let path = format!("/keys?state={state}&limit={limit}{filters}{order}{from}");
-            let mut page: Page = self.admin.get(&path).await?;
+            let mut page: ListPage = self.admin.get(&path).await?;
             let scan_can_take_over = filters.is_empty() && !order.is_empty();
             if scan_can_take_over && page.body.complete == Some(false) {
                 // Without `order`, the gateway scans the store. The result is unsorted, but misses nothing.
@@ -178,7 +178,7 @@ fn short_identity(record: &Record) -> Option<u64> {
 
 impl Printer {
     /// Prints the records of a page, except those in `printed`.
-    fn page(&mut self, page: &Page, printed: &HashSet<u64>) -> std::io::Result<()> {
+    fn page(&mut self, page: &ListPage, printed: &HashSet<u64>) -> std::io::Result<()> {
         for (position, record) in page.body.keys.iter().enumerate() {
             if short_identity(record).is_some_and(|identity| printed.contains(&identity)) {
                 continue;
@@ -195,7 +195,7 @@ impl Printer {
     }
 
     /// Prints what follows the records. `limit` is `None` with `--all`.
-    fn end(mut self, last: Page, state: &str, limit: Option<usize>) -> std::io::Result<()> {
+    fn end(mut self, last: ListPage, state: &str, limit: Option<usize>) -> std::io::Result<()> {
         if self.is_json {
             self.end_json(last, limit)?;
         } else {
@@ -210,7 +210,7 @@ impl Printer {
     }
 
     /// Closes the array of records, and adds the other fields of the last page.
-    fn end_json(&mut self, last: Page, limit: Option<usize>) -> std::io::Result<()> {
+    fn end_json(&mut self, last: ListPage, limit: Option<usize>) -> std::io::Result<()> {
         let mut fields = last.json;
         fields["limit"] = json!(limit);
         if let Some(complete) = last.body.complete {

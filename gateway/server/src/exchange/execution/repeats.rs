@@ -30,7 +30,7 @@ use crate::exchange::keys::identity::{Compat, guest_of, scope_or_fallback};
 use crate::exchange::keys::lookup::conflict::Action;
 use crate::exchange::keys::lookup::{Access, lasting_caller};
 use crate::exchange::request::context::Context;
-use crate::records::deliveries::{Failure, Recalled, bounded};
+use crate::records::deliveries::{FailureCode, Recalled, bounded};
 use crate::records::overload::{ScopeDigest, scope_digest};
 
 /// An entry outlives its record by this time, because the clocks of gateways differ.
@@ -234,7 +234,7 @@ async fn change(
 }
 
 /// Logs a failure of the store, and turns it into `None`.
-fn logged<T>(context: &Context, result: Result<T, Failure>) -> Option<T> {
+fn logged<T>(context: &Context, result: Result<T, FailureCode>) -> Option<T> {
     let reason = match result {
         Ok(done) => return Some(done),
         Err(reason) => reason,
