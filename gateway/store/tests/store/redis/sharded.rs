@@ -59,7 +59,7 @@ async fn a_refused_listing_closes_no_connection_and_reveals_new_shards() {
         server.set_user("gateway", &["+scan"]);
         server.cli(&["CONFIG", "RESETSTAT"]);
         assert_eq!(list_all(&store, 10, ScanFilter::InFlight).await.expect("listed").len(), 3);
-        assert_eq!(counts(&server)["evalsha"], calls + 3, "{error}: the filter, and three reads");
+        assert_eq!(counts(&server)["evalsha"], 2 * calls, "{error}: the filter, and the read");
         assert_eq!(store.reconnects(), 0, "{error}");
     }
 }
