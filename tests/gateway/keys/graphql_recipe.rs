@@ -58,6 +58,15 @@ async fn passes(world: &World, request: Request) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn another_write_does_not_free_the_key_in_a_directive() {
+    let world = start().await;
+    let pay = || text(r#"mutation Pay { pay @idempotent(key: "a7") { id } }"#);
+    let first = runs_once(&world, pay()).await;
+    runs_once(&world, text("mutation Ship { ship { id } }")).await;
+    world.send(pay()).await.is_replay_of(&first);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_key_of_a_client_comes_first_and_may_be_forwarded_to_several_mutations() {
     let world = start().await;
     let first = runs_once(&world, text(PAY).key("a")).await;

@@ -141,6 +141,9 @@ pub(super) async fn all<'a>(
         let tenant = caller.under(&old.scope).map(|found| found.tenant.clone());
         list.extend(tenants::apply(context, old.rule(), &tenant.unwrap_or_default(), outputs));
     }
+    is_never_a_repeat |= output.as_ref().is_ok_and(|output| {
+        output.is_derived() && output.is_chosen_by_client(&context.generation.policy, rule)
+    });
     let mut no_key = output.as_ref().err().cloned();
     let outputs = by_rule(context, rule, view, output).await?;
     list.extend(tenants::apply(context, rule, &caller.tenant, outputs));

@@ -34,8 +34,9 @@ pub(crate) struct Plan {
     pub(crate) has_earlier_record: bool,
     /// Whether the request may replace another one that has its key and no final answer.
     pub(crate) replaces_unsettled: bool,
-    /// Whether the request has a key under an overlap from before the route got `only_consecutive`. That setting
-    /// then does not apply, so the request never counts as a deliberate repeat.
+    /// Whether `only_consecutive` does not apply, so that the request never counts as a deliberate repeat. That is so
+    /// if its key is derived from one that the client has chosen, or if it has a key under an overlap from before
+    /// the route got that setting.
     pub(crate) is_never_a_repeat: bool,
     /// Whether the request must not run again after an unknown outcome, whatever the route says.
     pub(crate) holds_unknown: bool,
