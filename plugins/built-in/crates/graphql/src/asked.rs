@@ -83,11 +83,7 @@ impl Asked {
     /// The operation of the document that the server will run: the one that `operationName` selects, or the
     /// first one if that name is absent or empty.
     fn running(&self) -> Option<Operation<'_>> {
-        let mut operations = document::operations(self.text.as_ref()?).into_iter();
-        match self.name.as_deref() {
-            None | Some("") => operations.next(),
-            name => operations.find(|operation| operation.name == name),
-        }
+        document::find(self.text.as_ref()?, self.name.as_deref().filter(|name| !name.is_empty()))
     }
 
     fn intent_of_text(&self) -> Intent {

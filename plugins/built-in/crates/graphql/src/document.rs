@@ -20,9 +20,15 @@ pub(crate) struct Operation<'a> {
     pub(crate) rest: &'a str,
 }
 
-/// The operations of a document, in order. The syntax is not validated: for an invalid document, this returns
-/// whatever looks like an operation.
-pub(crate) fn operations(document: &str) -> Vec<Operation<'_>> {
+/// The operation with this name, or without a name the first one. The syntax is not validated: for an invalid
+/// document, this returns whatever looks like an operation.
+pub(crate) fn find<'a>(document: &'a str, name: Option<&str>) -> Option<Operation<'a>> {
+    let is_wanted = |operation: &Operation<'_>| name.is_none() || operation.name == name;
+    operations(document, is_wanted).into_iter().find(is_wanted)
+}
+
+/// The operations of a document, in order. It stops before the body of one that `is_last`, which may be long.
+fn operations(document: &str, is_last: impl Fn(&Operation<'_>) -> bool) -> Vec<Operation<'_>> {
     let mut found: Vec<Operation<'_>> = Vec::new();
     // `is_name_next`: an operation's keyword was just read, so a name that follows is the operation's name.
     // `has_head`: a definition has begun with a keyword, such as `mutation` or `fragment`, and the `{` of its
@@ -48,6 +54,9 @@ pub(crate) fn operations(document: &str) -> Vec<Operation<'_>> {
                 // A body without a keyword before it is the short form of a query: `{ user { id } }`.
                 if depth == 0 && first == '{' && !std::mem::take(&mut has_head) {
                     found.push(Operation { kind: Kind::Query, name: None, rest });
+                }
+                if found.last().is_some_and(&is_last) {
+                    break;
                 }
                 is_name_next = false;
                 depth += 1;
@@ -89,17 +98,16 @@ pub(crate) fn string_length(text: &str) -> usize {
         true => ("\"\"\"", "\\\"\"\""),
         false => ("\"", "\\"),
     };
+    // An ordinary escape includes the byte after its backslash.
+    let escape_bytes = escape.len().max(2);
+
     let mut at = quote.len();
-    while let Some(rest) = text.get(at..).filter(|rest| !rest.is_empty()) {
-        if rest.starts_with(quote) {
-            return at + quote.len();
+    while let Some(rest) = text.as_bytes().get(at..).filter(|rest| !rest.is_empty()) {
+        match rest[0] {
+            b'"' if rest.starts_with(quote.as_bytes()) => return at + quote.len(),
+            b'\\' if rest.starts_with(escape.as_bytes()) => at += escape_bytes,
+            _ => at += 1,
         }
-        let escaped = rest.starts_with(escape);
-        at += if escaped { escape.len() } else { 0 };
-        // Skip one character: an ordinary one, or the one after a `\`. The escape `\"""` is already complete.
-        let skips_character = !escaped || escape.len() == 1;
-        let next = text.get(at..).and_then(|rest| rest.chars().next());
-        at += next.filter(|_| skips_character).map_or(0, char::len_utf8);
     }
     text.len()
 }
@@ -109,7 +117,8 @@ mod tests {
     use super::*;
 
     fn check(document: &str, expected: &[(Kind, Option<&str>)]) {
-        let found: Vec<_> = operations(document).iter().map(|o| (o.kind, o.name)).collect();
+        let found: Vec<_> =
+            operations(document, |_| false).iter().map(|o| (o.kind, o.name)).collect();
         assert_eq!(found, expected, "{document}");
     }
 
@@ -127,6 +136,14 @@ mod tests {
     }
 
     #[test]
+    fn the_wanted_operation_is_found_among_others() {
+        let document = "fragment F on M { a } query A($b: B) { a } mutation C { c } query C { d }";
+        let kind = |name| find(document, name).map(|operation| operation.kind);
+        assert_eq!([None, Some("A")].map(kind), [Some(Kind::Query); 2]);
+        assert_eq!([Some("C"), Some("F")].map(kind), [Some(Kind::Mutation), None]);
+    }
+
+    #[test]
     fn strings_hide_what_is_in_them() {
         use Kind::Mutation;
         check(r#"mutation A { a(t: "} query B { \" ") }"#, &[(Mutation, Some("A"))]);
@@ -141,7 +158,7 @@ mod tests {
         for document in
             ["", "}", "\"", "\"\\", "\"\"\"", "\"\"\"\\\"\"\"", "ü { é", "mutation", "((("]
         {
-            operations(document);
+            operations(document, |_| false);
         }
         check("}}} mutation A { a }", &[(Kind::Mutation, Some("A"))]);
     }
