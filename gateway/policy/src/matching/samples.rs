@@ -79,11 +79,14 @@ impl Samples {
         others: &[RequestPattern],
         is_taken: impl Fn(&Sample) -> bool,
     ) -> Self {
-        let route_spellings = spellings(route);
+        let paths = others.iter().chain([route]).map(|pattern| pattern.matcher.path.as_str());
+        let written_segments: HashSet<&str> = paths.flat_map(|path| path.split('/')).collect();
+
+        let route_spellings = spellings(route, &written_segments);
         let mut seen = HashSet::new();
         let mut regions = route_spellings.clone();
         for other in others.iter().filter(|other| seen.insert(other.to_string())) {
-            for spelling in spellings(other) {
+            for spelling in spellings(other, &written_segments) {
                 regions.extend(
                     route_spellings.iter().filter_map(|region| region.intersection(&spelling)),
                 );
@@ -167,8 +170,7 @@ impl Samples {
         let with_variants = |has_variants: bool| {
             let regions =
                 self.regions.iter().filter(move |region| has_variants || !region.is_variant);
-            regions
-                .map(move |region| RequestPattern { matcher: region.matcher.clone(), has_variants })
+            regions.map(move |region| region.pattern(has_variants))
         };
         let patterns: Vec<_> = with_variants(false).chain(with_variants(true)).collect();
         // The best exception excludes no wanted request, and many others.
@@ -252,6 +254,15 @@ impl Samples {
 }
 
 impl Region {
+    /// The letter case of a variant was made up, and means nothing in a pattern with `variants`.
+    fn pattern(&self, has_variants: bool) -> RequestPattern {
+        let mut matcher = self.matcher.clone();
+        if self.is_variant {
+            matcher.path = matcher.path.in_lower_case();
+        }
+        RequestPattern { matcher, has_variants }
+    }
+
     fn intersection(&self, other: &Self) -> Option<Self> {
         let left = &self.matcher;
         let right = &other.matcher;
@@ -276,29 +287,49 @@ impl Region {
     }
 }
 
-/// The pattern as it is written. With `variants`, also one of each other kind of spelling.
-fn spellings(pattern: &RequestPattern) -> Vec<Region> {
+/// The pattern as it is written. With `variants`, also one of each other kind of spelling. `written_segments` has the
+/// path segments of all patterns.
+fn spellings(pattern: &RequestPattern, written_segments: &HashSet<&str>) -> Vec<Region> {
     let written = &pattern.matcher;
     let mut regions = vec![Region { matcher: written.clone(), is_variant: false }];
     if pattern.has_variants {
-        let other_case = PathPattern::parse(&in_other_case(written.path.as_str())).ok();
-        let others = written.path.with_toggled_slash().into_iter().chain(other_case);
-        let others = others.map(|path| RouteMatch { path, ..written.clone() });
-        regions.extend(others.map(|matcher| Region { matcher, is_variant: true }));
+        let toggled = written.path.with_toggled_slash();
+        let other_cases = [Some(&written.path), toggled.as_ref()]
+            .map(|path| in_other_case(path?, written_segments));
+        for path in [toggled].into_iter().chain(other_cases).flatten() {
+            let matcher = RouteMatch { path, ..written.clone() };
+            regions.push(Region { matcher, is_variant: true });
+        }
     }
     regions
 }
 
-/// The path in upper case. If it is in upper case already, as an overlap's path may be, its first letter is put in
-/// lower case instead.
-fn in_other_case(path: &str) -> String {
-    let mut other = path.to_ascii_uppercase();
-    if other == path
-        && let Some(first) = path.find(|letter: char| letter.is_ascii_uppercase())
-    {
-        other[first..=first].make_ascii_lowercase();
+/// The path in a letter case that no pattern has. If a pattern had it, its sample would stand only for that one
+/// spelling, and none would stand for the others.
+fn in_other_case(path: &PathPattern, written_segments: &HashSet<&str>) -> Option<PathPattern> {
+    let segments = path.as_str().split('/').map(|segment| match segment.starts_with('{') {
+        true => segment.to_owned(),
+        false => unused_spelling(segment, written_segments),
+    });
+    PathPattern::parse(&segments.collect::<Vec<_>>().join("/")).ok()
+}
+
+/// The segment in upper case. If a pattern has that, one of its letters is put in lower case.
+fn unused_spelling(segment: &str, written_segments: &HashSet<&str>) -> String {
+    let upper = segment.to_ascii_uppercase();
+    if !written_segments.contains(upper.as_str()) {
+        return upper;
     }
-    other
+
+    for (at, _) in upper.match_indices(|letter: char| letter.is_ascii_uppercase()) {
+        let is_in_escape = upper.as_bytes()[at.saturating_sub(2)..at].contains(&b'%');
+        let mut other = upper.clone();
+        other[at..=at].make_ascii_lowercase();
+        if !is_in_escape && !written_segments.contains(other.as_str()) {
+            return other;
+        }
+    }
+    upper
 }
 
 #[cfg(test)]
@@ -366,6 +397,20 @@ mod tests {
         let passes = |method, path| filters.iter().any(|filter| filter.contains("", method, path));
         assert!(passes("POST", "/Pay"), "{filters:?}");
         assert!(!passes("PUT", "/pay") && !passes("POST", "/other"), "{filters:?}");
+    }
+
+    #[test]
+    fn a_pattern_with_one_spelling_of_a_path_does_not_hide_the_others() {
+        let with_variants = |text| RequestPattern { matcher: matcher(text), has_variants: true };
+        let route = with_variants("POST /pay");
+        let others = ["POST /PAY", "POST /pay/"].map(with_variants);
+        let samples = Samples::of(&route, &others, |_| true);
+
+        let wanted = (0..samples.list.len()).filter(|at| samples.list[*at].path != "/pay");
+        let filters = samples.describe(&wanted.collect(), &[], None, false);
+        let passes = |path| filters.iter().any(|filter| filter.contains("", "POST", path));
+        assert!(["/PAY", "/Pay", "/pay/", "/Pay/"].into_iter().all(passes), "{filters:?}");
+        assert!(!passes("/pay"), "{filters:?}");
     }
 
     const ROUTE: &str = "(ANY|POST|POST,PUT) (h|)(/[ab]|/\\{x\\})?(/[ab]|/\\{y\\}|/\\{\\*r\\})";
