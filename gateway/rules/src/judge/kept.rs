@@ -15,7 +15,7 @@ use oncegate_policy::matching::Samples;
 use super::case::Case;
 use crate::history::EarlierRoute;
 use crate::route::{Overlap, RouteRules};
-use crate::rule::{Part, Rule};
+use crate::rule::{Callers, Part, Rule};
 
 /// One way in which a change would make an overlap wrong. With all but `TooShort`, the overlap would be wider than
 /// the rule that served.
@@ -60,6 +60,27 @@ fn as_at_first(served: &Rule, original: &Rule) -> Rule {
     rule
 }
 
+/// Whether an overlap that has `served` beside its route's `own` rule may lose what it has got by growing.
+fn can_shrink(served: &Rule, own: &Rule) -> bool {
+    // Releases up to 0.5.0 do not store how it has served.
+    if served.toml.is_none() {
+        return true;
+    }
+    // The records of the further requests have its fingerprint.
+    if served.has_only_changed(own, Part::Fingerprint) {
+        return false;
+    }
+    // With the key and the scope of its route, it has never been the only protection of a request.
+    !own.may_be_merged_by(served)
+}
+
+/// The settings that an old rule takes from its original. Two requests of one overlap can have different originals,
+/// and then need an overlap each.
+pub(super) fn kept_settings(rule: &Rule) -> impl Ord + use<> {
+    let times = rule.retention.map(|times| (times.usual, times.max, times.refuse_for));
+    (times, rule.only_forms, rule.lacks_fallback())
+}
+
 impl Case<'_, '_> {
     /// The rule that the new route must keep for an overlap of the earlier route `from`. `served` is the overlap's
     /// rule as it has served. `None` if this request needs no such rule, because the overlap got it only by
@@ -70,13 +91,7 @@ impl Case<'_, '_> {
         served: &Rule,
         original: &Rule,
     ) -> Option<Rule> {
-        // An overlap with the same key and scope settings as its route has protected no further request on its own,
-        // so it can shrink again. The exception is one that differs only in the fingerprint, because the records of
-        // the further requests have that fingerprint.
-        let route_rule = &from.rules.own;
-        let adds_nothing = !route_rule.may_be_merged_by(served)
-            && !served.has_only_changed(route_rule, Part::Fingerprint);
-        if adds_nothing || served.toml.is_none() {
+        if can_shrink(served, &from.rules.own) {
             return (!self.before.is_outside_of(served)).then(|| as_at_first(served, original));
         }
         // The overlap stays as it has served, with the retention of the original if that is known.
@@ -116,7 +131,9 @@ impl Case<'_, '_> {
         if self.before.is_outside_of(rule) && !self.has_served(rule, |_, _| true) {
             return Some(Flaw::FurtherRequests(samples.pattern_of(self.request).to_string()));
         }
+        // A shared scope has all callers already.
         if has_fallback
+            && rule.scope.callers != Callers::Shared
             && original.lacks_fallback()
             && !self.has_served(rule, |_, served| !served.lacks_fallback())
         {

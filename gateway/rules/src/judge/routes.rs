@@ -11,7 +11,7 @@ use std::time::SystemTime;
 use oncegate_policy::matching::{RequestPattern, Samples};
 
 use super::case::Case;
-use super::kept::Flaw;
+use super::kept::{Flaw, kept_settings};
 use super::verdict::Verdict;
 use crate::history::{History, RequestHistory};
 use crate::policy::Policy;
@@ -58,7 +58,8 @@ fn judge_route<'a>(
             for (order, old) in case.old_rules(*from) {
                 // Samples that need the same rule with the same outcome share one entry. The key also sorts the
                 // entries.
-                let key = (from.position, operation, order, old.served_as, old.outcome);
+                let kept = kept_settings(&old.rule);
+                let key = (from.position, operation, order, old.served_as, old.outcome, kept);
                 old_rules.entry(key).or_insert(old).requests.insert(sample_index);
             }
         }

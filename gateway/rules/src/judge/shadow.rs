@@ -28,7 +28,10 @@ impl Case<'_, '_> {
         // that has ended promises nothing.
         let mut enforced_rules = Vec::new();
         for route in self.before.routes.iter().copied() {
-            if !route.rules.is_shadow && self.now < self.end_of_records(route) {
+            if !route.rules.is_shadow
+                && self.now < self.end_of_records(route)
+                && !self.is_judged_apart_from(route, from)
+            {
                 let overlaps = route.rules.overlaps_for(self.request);
                 let in_use = overlaps.filter(|overlap| self.use_of(route, overlap).is_some());
                 enforced_rules
@@ -43,6 +46,14 @@ impl Case<'_, '_> {
         let lifetime = from.rules.record_lifetime(self.guard).max(record_lifetime(self.guard));
         self.history.covers(lifetime, self.now)
             && !enforced_rules.iter().any(|enforced| self.may_stand_for(from, rule, enforced))
+    }
+
+    /// Whether the records of the `enforced` route do not depend on the route `from`. That is so if the new route
+    /// replaces it too, or if it came after `from`, as when a late gateway is still in shadow mode.
+    fn is_judged_apart_from(&self, enforced: EarlierRoute<'_>, from: EarlierRoute<'_>) -> bool {
+        let usages = enforced.policy.usage.as_ref().zip(from.policy.usage.as_ref());
+        self.latest.iter().any(|route| route.position == enforced.position)
+            || usages.is_some_and(|(enforced, from)| enforced.succeeds(from))
     }
 
     /// Whether the route `from` may be finding the records of the `enforced` rule through its `rule`. The two rules

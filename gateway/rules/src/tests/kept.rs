@@ -45,11 +45,37 @@ fn an_overlap_is_too_wide_only_if_it_can_mistake_a_request() {
 }
 
 #[test]
+fn a_fallback_gives_a_shared_scope_no_further_callers() {
+    let overlap = OF_SHARED.replace(" }", r#", scope_fallback = ["X-Api-Key"] }"#);
+    with_verdict(file(&[SHARED]), &policy(&[&overlap]), |verdict| {
+        assert_eq!(verdict.flaws.values().next(), None);
+    });
+}
+
+#[test]
 fn an_overlap_may_keep_any_retention_that_its_rule_has_had() {
     let history = gateway(&[(&[CONTENT_KEY, LONGER], HOUR)], &[CONTENT_KEY]);
     assert!(with_verdict(history, &policy(&[OF_CONTENT, LONGER]), |verdict| verdict
         .flaws
         .is_empty()));
+}
+
+#[test]
+fn each_request_of_an_overlap_keeps_the_retention_that_its_rule_had_for_it() {
+    let overlaps = r#"overlap = [
+        { until = "2030-01-20T00:00:00Z", key = ["content"], retention = "1d" },
+        { until = "2030-01-21T00:00:00Z", key = ["content"], retention = "3d", path = "/pay" },
+    ]"#;
+    let after = policy(&[ORDER_KEY, ALL_PATHS]);
+    with_verdict(file(&[ALL_PATHS, overlaps]), &after, |verdict| {
+        for old in verdict.old_rules.iter().filter(|old| old.rule.key.may_derive()) {
+            for request in old.requests.iter().map(|at| &verdict.samples.list()[*at]) {
+                let expected = days(if request.path == "/pay" { 3 } else { 1 });
+                assert_eq!(old.rule.retention.map(|times| times.usual), Some(expected));
+            }
+        }
+        assert_eq!(verdict.old_rules.len(), 4);
+    });
 }
 
 #[test]

@@ -44,6 +44,16 @@ fn a_gateway_that_is_late_accepts_what_another_one_enforces() {
 }
 
 #[test]
+fn a_late_gateway_does_not_bring_back_a_rule_that_was_only_tried() {
+    let mut stored = rule_sets(&[(&[SHADOW, CONTENT_KEY], HOUR), (&[], 0)]);
+    stored[0].0.used = NOW;
+    with_verdict(KeyHistory::of_store(stored), &policy(&[ORDER_KEY]), |verdict| {
+        let derives = verdict.old_rules.iter().map(|old| old.rule.key.may_derive());
+        assert_eq!(Vec::from_iter(derives), [false]);
+    });
+}
+
+#[test]
 fn a_gateway_needs_a_history_that_covers_the_lifetime_of_records() {
     let without_store =
         KeyHistory::of_gateway(policy(&[SHADOW]).policy(), None, RecordsMade::default(), |_| false);
