@@ -23,7 +23,8 @@ pub use self::guard::{
     Guard, InFlight, MissingKey, Mode, OnPluginError, OnStoreError, record_lifetime,
 };
 pub use self::key_rule::{
-    FingerprintRule, KeyRule, OVERLAPS_MAX, OldKeys, OldRuleUse, Overlap, Retention, ScopeSource,
+    FingerprintRule, KeyRule, OVERLAPS_MAX, OldKeys, OldRuleUse, Overlap, Retention, RuleOutline,
+    ScopeSource,
 };
 pub use self::outline::RouteOutline;
 pub use self::policy_set::{

@@ -3,6 +3,15 @@
 //! A rule is one set of key settings, mainly `operation`, `key`, `scope` and `fingerprint`. A guarded route has its
 //! own rule, and an old rule for each of its *overlaps*, which keep earlier settings in use after a change. Rules
 //! are compared setting by setting, and each setting is a `Part`. See `docs/reference/overlaps.md`.
+//!
+//! Three methods say how dangerous an old rule is. Each implies the one before it:
+//!
+//! | the old rule had | `may_be_merged_by` | `may_be_misled_by` | `keeps_short_retention_of` |
+//! |---|---|---|---|
+//! | another operation or fingerprint | no | no | no |
+//! | the client's key in another header, or another header as its scope | yes | no | no |
+//! | the client's key, and `scope = "shared"` | yes | yes | no |
+//! | a key that it derived from the content, and the new rule has another | yes | yes | yes |
 
 mod changes;
 mod digests;
@@ -15,7 +24,9 @@ mod toml;
 mod versions;
 
 use oncegate_policy::matching::RequestFilter;
-use oncegate_policy::routes::{FingerprintRule, Guard, KeyRule, OldKeys, Retention, Route};
+use oncegate_policy::routes::{
+    FingerprintRule, Guard, KeyRule, OldKeys, Retention, Route, RuleOutline,
+};
 
 pub(crate) use self::digests::{Digests, digest};
 pub(crate) use self::form::BUILTIN_VERSION;
@@ -184,16 +195,18 @@ impl Rule {
             .any(|part| !matches!(part, Part::Fingerprint | Part::Namespace | Part::Secrets))
     }
 
-    /// Whether it may find a record that the `old` rule has stored with another fingerprint. The keys and scopes of
-    /// the two rules need not be equal for that: two plugins can find the same key, and two scopes can use the same
-    /// entry of `scope_fallback`.
-    ///
-    /// `Route::use_of` in the crate `policy` decides the same for the request path, and the two must agree.
+    /// Whether it may find a record that the `old` rule has stored with another fingerprint.
     pub(crate) fn needs_fingerprint_of(&self, old: &Self) -> bool {
-        let has_fallback = !self.fallback().is_empty() || !old.fallback().is_empty();
-        self.has_changed(old, Part::Fingerprint)
-            && self.operation == old.operation
-            && (self.scope.callers == old.scope.callers || has_fallback)
+        self.outline().needs_fingerprint_of(&old.outline())
+    }
+
+    fn outline(&self) -> RuleOutline<'_, &Callers, Fingerprint> {
+        RuleOutline {
+            operation: &self.operation,
+            callers: &self.scope.callers,
+            has_fallback: !self.fallback().is_empty(),
+            fingerprint: &self.fingerprint,
+        }
     }
 
     /// Whether the `old` rule may give one record to requests that this rule tells apart.

@@ -40,6 +40,43 @@ impl<'a> KeyRule<'a> {
     pub fn with_fingerprint(self, fingerprint: &'a FingerprintRule) -> Self {
         Self { fingerprint, ..self }
     }
+
+    /// `of_route` has the entries of the route's `scope_fallback`.
+    pub(crate) fn outline(
+        self,
+        of_route: &[ScopeSource],
+    ) -> RuleOutline<'a, [Option<&'a str>; 3], FingerprintRule> {
+        RuleOutline {
+            operation: self.operation.as_str(),
+            callers: self.scope.callers(),
+            has_fallback: !self.old.map_or(of_route, OldKeys::fallback).is_empty(),
+            fingerprint: self.fingerprint,
+        }
+    }
+}
+
+/// The settings of a key rule that decide whether an overlap is still needed after its end. The request path and
+/// the judge of policy changes each have their own types for callers and fingerprints.
+pub struct RuleOutline<'a, Callers, Fingerprint> {
+    /// `operation`.
+    pub operation: &'a str,
+    /// What identifies a caller, without the name of an authenticator and without `tenant`.
+    pub callers: Callers,
+    /// Whether it has a `scope_fallback`.
+    pub has_fallback: bool,
+    /// `fingerprint`.
+    pub fingerprint: &'a Fingerprint,
+}
+
+impl<Callers: PartialEq, Fingerprint: PartialEq> RuleOutline<'_, Callers, Fingerprint> {
+    /// Whether this rule may find a record that the `old` rule has stored with another fingerprint. Their keys and
+    /// scopes need not be equal for that: two plugins can find the same key, and two scopes can use the same entry of
+    /// `scope_fallback`.
+    pub fn needs_fingerprint_of(&self, old: &Self) -> bool {
+        self.fingerprint != old.fingerprint
+            && self.operation == old.operation
+            && (self.callers == old.callers || self.has_fallback || old.has_fallback)
+    }
 }
 
 /// The source of a route's scope.
@@ -84,6 +121,14 @@ impl ScopeSource {
     /// Whether the scope's value is a caller's credential, which probes and recordings must not have.
     pub fn is_credential(&self) -> bool {
         self.cookie().is_some() || self.header() == Some("authorization")
+    }
+
+    /// What identifies a caller: the kind of principal, the header and the cookie. Two authenticators that differ
+    /// only in their names or in `tenant` have the same.
+    pub fn callers(&self) -> [Option<&str>; 3] {
+        let principal =
+            if let Self::Principal { of, .. } = self { Some(of.as_str()) } else { None };
+        [principal, self.header(), self.cookie()]
     }
 
     /// The name of the authenticator, if the scope uses one.

@@ -207,14 +207,10 @@ impl Route {
         // The overlap has ended. Its records have the old fingerprint, which is needed for as long as an active rule
         // may find one of them.
         let active = guard.overlap.rules().iter().filter(|other| now < other.until);
-        let may_find_its_records = |rule: KeyRule<'_>| {
-            let fallback = rule.old.map_or(guard.fallback_sources(), OldKeys::fallback);
-            let has_fallback = !fallback.is_empty() || !old.fallback().is_empty();
-            // Two plugins can find the same key, and two scopes the same entry of `scope_fallback`.
-            old.operation == *rule.operation && (old.scope == *rule.scope || has_fallback)
-        };
+        let fallback = guard.fallback_sources();
+        let ended = old.rule().outline(fallback);
         let is_looked_up = (active.map(OldKeys::rule).chain(self.key_rule()))
-            .any(|rule| may_find_its_records(rule) && old.fingerprint != *rule.fingerprint);
+            .any(|rule| rule.outline(fallback).needs_fingerprint_of(&ended));
         let records_expire_at = old.until.checked_add(record_lifetime(guard))?;
         (is_looked_up && now < records_expire_at).then_some(OldRuleUse::AsFingerprint)
     }

@@ -295,8 +295,9 @@ fn former_auths<'a>(context: &'a Context, parts: &Parts) -> Vec<&'a str> {
         old.requests.contains(host, parts.method.as_str(), filed_path(parts))
     };
     // Another authenticator may have been shut down after its overlap, and no rule looks up its users any more.
+    let own_callers = context.guard().scope.callers();
     let rules = (context.route.old_keys(clock::wall))
-        .filter(|(old, usage)| *usage == OldRuleUse::Fully || old.scope == context.guard().scope);
+        .filter(|(old, usage)| *usage == OldRuleUse::Fully || old.scope.callers() == own_callers);
     let mut names: Vec<_> =
         rules.filter_map(|(old, _)| old.scope.auth().filter(|_| applies(old))).collect();
     names.sort_unstable();
