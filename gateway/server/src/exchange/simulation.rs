@@ -601,6 +601,8 @@ impl Fixture {
             superseded: None,
             is_by_other_caller: false,
             is_of_all_guests: false,
+            is_of_user: false,
+            is_of_account: false,
             scope: [0; 16],
             retention: Duration::from_secs(24 * 3600),
         };

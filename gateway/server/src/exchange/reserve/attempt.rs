@@ -131,6 +131,7 @@ pub(crate) async fn reserve_all(
         if refusal.is_some() && planned.access == Access::Closed(Unproven::OtherToken) {
             break;
         }
+        let planned = &attempt.as_reserved(planned);
         let verdict = attempt.send(planned, planned.fingerprint).await?;
         let is_final = verdict != ReserveVerdict::Mismatch
             && !attempt.needs_record(planned, &verdict)
@@ -145,6 +146,8 @@ pub(crate) async fn reserve_all(
         {
             action = Action::Answer(verdict);
         }
+        attempt.has_record_of_user |=
+            planned.is_of_user && matches!(action, Action::Answer(ReserveVerdict::Proceed { .. }));
         let refused = |verdict| Ok(ReserveOutcome::Refused { verdict, identity: planned.identity });
         match action {
             Action::Answer(ReserveVerdict::Proceed { fence, now }) => records.push(ClaimedRecord {
@@ -265,6 +268,8 @@ struct Attempt<'a> {
     takeovers: Vec<Takeover>,
     /// Whether the records show that their request may be sent again with its receipt.
     is_resendable: bool,
+    /// Whether it has reserved a record whose caller an authenticator has identified.
+    has_record_of_user: bool,
 }
 
 impl<'a> Attempt<'a> {
@@ -282,6 +287,7 @@ impl<'a> Attempt<'a> {
             },
             takeovers: Vec::new(),
             is_resendable: receipts::has_known_handler(keyed),
+            has_record_of_user: false,
         }
     }
 
@@ -300,10 +306,15 @@ impl<'a> Attempt<'a> {
             || old_rules::may_be_anothers(&buffered.context, plan, verdict)
     }
 
+    /// The plan lists the records of users first, so the result for a record is the same each time.
+    fn as_reserved(&self, planned: &PlannedRecord) -> PlannedRecord {
+        if self.has_record_of_user { *planned } else { planned.without_record_of_user() }
+    }
+
     /// The owner token for one record of the plan. That of a superseded record has its own mark.
     fn owner_at(&self, identity: &Identity) -> OwnerToken {
         let planned = self.keyed.plan.in_order().find(|planned| planned.identity == *identity);
-        let owner = match planned.and_then(|planned| planned.superseded) {
+        let owner = match planned.and_then(|planned| self.as_reserved(planned).superseded) {
             Some(mark) => marked(self.owner, self.keyed.buffered.context.operation(), &mark),
             None => self.owner,
         };

@@ -41,6 +41,8 @@ fn planned(identity: Identity) -> PlannedRecord {
         superseded: None,
         is_by_other_caller: false,
         is_of_all_guests: false,
+        is_of_user: false,
+        is_of_account: false,
         scope: [0; 16],
         retention: RETENTION,
     }

@@ -4,7 +4,7 @@
 //! There can be one for each plugin output, each fingerprint secret and each release of the gateway. Equal
 //! identities are merged, and the list becomes the `Plan`, whose fields explain most of those here.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use oncegate_core::{Fingerprint, Identity, Key, OnUnknown};
 use oncegate_plugin_host::KeySource;
@@ -227,6 +227,7 @@ impl Candidates {
         let RuleOutput { rule, output, source } = rule_output;
         let strategy = match source {
             Source::Plugins if !output.has_earlier_tenant => Strategy::Reserve,
+            Source::OwnFallback => Strategy::Reserve,
             Source::WithoutOptionalScope | Source::HeldWithoutOptionalScope => {
                 Strategy::LookFirst(RecordFilter::Uncorrected)
             }
@@ -276,11 +277,12 @@ impl Candidates {
             planned.retention = planned.retention.max(old_rules::retention_for_receipt(context));
         }
 
-        planned.is_by_other_caller = matches!(source, Source::EarlierTenant | Source::Credential);
+        planned.is_by_other_caller =
+            matches!(source, Source::EarlierTenant | Source::Credential | Source::OwnFallback);
         if source.is_superseded() {
             planned.superseded = Some(TokenSuffix::Superseded { is_derived: planned.is_derived });
         }
-        if *source == Source::Credential {
+        if matches!(source, Source::Credential | Source::OwnFallback) {
             return self.add_credential(new);
         }
         if new.release == Compat::WITH_MERGED_GUESTS {
@@ -341,9 +343,9 @@ impl Candidates {
         let mut before: Vec<PlannedRecord> = self.list.iter().map(planned).collect();
         let after = before.split_off(primary_index + 1);
         let primary = before.remove(primary_index);
-        let own_key = Some(&self.list[primary_index].key)
-            .filter(|own| self.holds_unknown && primary.role == Role::Own && **own != key)
-            .cloned();
+        let own = self.list[primary_index..].iter().find(|own| own.planned.role == Role::Own);
+        let own_key =
+            own.map(|own| &own.key).filter(|own| self.holds_unknown && **own != key).cloned();
         let readings = self.readings;
         let mut plan = Plan { own_key, readings, ..Plan::single(key, is_derived, primary) };
         plan.is_never_a_repeat = self.is_never_a_repeat;
@@ -368,7 +370,7 @@ impl Candidates {
     }
 
     /// Merges candidates with the same identity. The first one sets the fingerprint, because
-    /// gateways with the older policy compare no other. The later one sets the retention.
+    /// gateways with the older policy compare no other.
     fn add(&mut self, new: Candidate) {
         let same = self.list.iter_mut().find(|old| old.planned.identity == new.planned.identity);
         let Some(old) = same else { return self.list.push(new) };
@@ -376,8 +378,7 @@ impl Candidates {
         if old.strategy < new.strategy {
             *old = new;
         } else if new.strategy == Strategy::Reserve {
-            old.planned.retention = new.planned.retention;
-            old.planned.refuse_for = new.planned.refuse_for;
+            (old.planned.retention, old.planned.refuse_for) = times_of(&old.planned, &new.planned);
             old.planned.superseded = old.planned.superseded.and(new.planned.superseded);
         }
         old.planned.role = role;
@@ -389,6 +390,7 @@ impl Candidates {
     fn add_credential(&mut self, mut new: Candidate) {
         let same = self.list.iter().position(|old| old.planned.identity == new.planned.identity);
         if let Some(old) = same.map(|at| self.list.remove(at)) {
+            (new.planned.retention, new.planned.refuse_for) = times_of(&old.planned, &new.planned);
             new.planned.fingerprint = old.planned.fingerprint;
             new.planned.role = old.planned.role.min(new.planned.role);
             new.planned.is_old_scope = old.planned.is_old_scope || old.planned.superseded.is_none();
@@ -425,6 +427,13 @@ impl Candidates {
                 self.has_optional_scope = optional_scope::is_set(context, rule.plugins, output);
                 self.replaces_unsettled = replaces_unsettled(context, *rule, output);
             }
+            // The user's record stays the primary one, so that limits and `keys erase` find it by the user.
+            Source::OwnFallback => {
+                if let Some(readings) = &mut self.readings {
+                    readings.add(context, settings, rule_output, &current.key);
+                }
+                self.found_by.add(context.guard(), *rule, output.plugin);
+            }
             Source::Alternative | Source::Misfiled if is_webhook(context, *rule, output) => {
                 self.searched_as = Some(identity);
             }
@@ -435,6 +444,17 @@ impl Candidates {
             | Source::WithoutOptionalScope
             | Source::EarlierTenant
             | Source::Credential => {}
+        }
+    }
+}
+
+/// The `retention` and `refuse_for` of a record that is listed twice. The route's own rule comes last, and decides.
+/// A record that only old rules have must be kept for as long as each of them promises.
+fn times_of(earlier: &PlannedRecord, later: &PlannedRecord) -> (Duration, Duration) {
+    match later.role {
+        Role::Own | Role::Auxiliary => (later.retention, later.refuse_for),
+        Role::Old => {
+            (earlier.retention.max(later.retention), earlier.refuse_for.max(later.refuse_for))
         }
     }
 }
@@ -465,6 +485,8 @@ fn candidate(
         superseded: None,
         is_by_other_caller: false,
         is_of_all_guests: false,
+        is_of_user: output.view.principal.is_some(),
+        is_of_account: optional_scope::count_of_parts(context, *rule, output) > 0,
     };
     Ok(Candidate { planned, strategy, key: derivation.key, release })
 }

@@ -12,7 +12,7 @@ use oncegate_core::{
 };
 
 use super::old_rules::{Standing, WrittenFor};
-use super::plan::{Access, Plan, PlannedRecord};
+use super::plan::{Access, Plan, PlannedRecord, Role};
 use crate::base::owner::{self, TokenSuffix};
 use crate::base::problem::Unproven;
 use crate::fleet::resolution::is_unreadable;
@@ -44,7 +44,7 @@ pub(crate) enum Action {
 pub(crate) fn needs_record(plan: &Plan, planned: &PlannedRecord, verdict: &ReserveVerdict) -> bool {
     let is_granted = matches!(verdict, ReserveVerdict::Proceed { .. });
     let may_replace = plan.replaces_unsettled && *verdict == ReserveVerdict::Mismatch;
-    let may_be_of_account = may_be_held(plan) && *verdict != ReserveVerdict::Mismatch;
+    let may_be_of_account = may_be_held(plan, planned) && *verdict != ReserveVerdict::Mismatch;
     !is_granted
         && (!matches!(planned.access, Access::Owner | Access::Sender)
             || may_replace
@@ -78,7 +78,10 @@ pub(crate) fn judge(
     };
     let is_of_a_guest = planned.is_of_all_guests && owner::is_narrowed(&record.claim.owner);
     if planned.superseded.is_some() && (has_other_record || is_of_a_guest) {
-        return match (planned.has_common_receipt(plan), verdict) {
+        // The receipt of an old rule is not sent if its record is passed by.
+        let is_passed_by =
+            planned.role == Role::Old && written_for.standing(plan, planned) == Standing::PassedBy;
+        return match (planned.has_common_receipt(plan) && !is_passed_by, verdict) {
             (false, _) => Action::Skip,
             // Guests share this receipt. Report the unknown outcome, so that the guest who sent the request can
             // take the record over.
@@ -98,8 +101,12 @@ pub(crate) fn judge(
         Standing::Occupied if is_running(record, now) => return Action::Occupied,
         Standing::Occupied => return Action::Answer(ReserveVerdict::Mismatch),
     }
-    // A request of some account or tenant made this record, so its response is not this caller's.
-    if may_be_held(plan) && owner::is_superseded(&record.claim.owner) {
+    // A request of some account or tenant made this record, so its response is not this caller's. The
+    // record of a user's credential has the same mark, so only its label can show that it is this request's.
+    if may_be_held(plan, planned)
+        && owner::is_superseded(&record.claim.owner)
+        && !written_for.is_retry(planned)
+    {
         return Action::Answer(ReserveVerdict::Mismatch);
     }
     // Whether an impostor may have made the record. A webhook's route has `settle` for that.
@@ -169,10 +176,13 @@ pub(crate) fn may_probe(
     })
 }
 
-/// Whether an account or a tenant may be holding the request's record for gateways with an earlier policy. See
-/// [`super::optional_scope`] and [`super::tenants`].
-fn may_be_held(plan: &Plan) -> bool {
-    plan.may_be_held_by_tenant || matches!(plan.mark, TokenSuffix::OptionalScope { .. })
+/// Whether an account or a tenant may be holding this record for gateways with an earlier policy. An account holds
+/// only a record without an account, and a tenant only one of a user. See [`super::optional_scope`] and
+/// [`super::tenants`].
+fn may_be_held(plan: &Plan, planned: &PlannedRecord) -> bool {
+    let has_optional_scope = matches!(plan.mark, TokenSuffix::OptionalScope { .. });
+    (plan.may_be_held_by_tenant && planned.is_of_user)
+        || (has_optional_scope && !planned.is_of_account)
 }
 
 /// Whether the record has this request's scope, and not another one that 0.2.0 treats as the same.

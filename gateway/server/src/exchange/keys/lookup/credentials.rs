@@ -45,13 +45,18 @@ pub(super) fn add(context: &Context, caller: &CallerDetails, list: &mut Vec<Rule
         let is_by_credential =
             *rule.scope == guard.scope || guard.fallback_sources().contains(rule.scope);
         if *source == Source::Plugins && is_by_credential {
-            let view = output.view.sharing_body(&output.view.route);
-            let view = Arc::new(plugin_host::Request { principal: None, ..view });
-            let output = PluginOutput::new(output.plugin, output.tracking.clone(), view);
+            let output = without_user(output);
             added.push(RuleOutput { rule: *rule, output, source: Source::Credential });
         }
     }
     list.extend(added);
+}
+
+/// The output as it would be if the authenticator found no user in the request.
+pub(super) fn without_user(output: &PluginOutput) -> PluginOutput {
+    let view = output.view.sharing_body(&output.view.route);
+    let view = Arc::new(plugin_host::Request { principal: None, ..view });
+    PluginOutput::new(output.plugin, output.tracking.clone(), view)
 }
 
 /// Whether the earlier policy would have refused this request, so that it has no record under `old`. That is so if
@@ -102,7 +107,7 @@ pub(super) fn mark_shared_fallbacks(
         };
         let has_key_of_user = keys_of_users.contains(&output.tracking.key);
         if *source == Source::Plugins && falls_back && has_key_of_user && is_shared() {
-            *source = Source::Credential;
+            *source = if rule.old.is_some() { Source::Credential } else { Source::OwnFallback };
         }
     }
     list.sort_by_key(|listed| listed.source == Source::Credential);

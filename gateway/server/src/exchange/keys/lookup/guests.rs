@@ -12,7 +12,7 @@
 //!
 //! The mark is not that of a superseded record, because 0.6.0 refuses those on a route with `optional_scope`.
 
-use super::plan::{Plan, PlannedRecord, Role};
+use super::plan::{Plan, PlannedRecord, Receipt, Role};
 use crate::base::owner::TokenSuffix;
 
 impl PlannedRecord {
@@ -37,7 +37,11 @@ impl PlannedRecord {
     /// Whether the guests who share this record also share a receipt, so that the upstream cannot tell them apart.
     /// That is not so with a key that is derived from content, where each execution has a receipt of its own.
     pub(super) fn has_common_receipt(&self, plan: &Plan) -> bool {
+        let is_its_receipt = |receipt: &Receipt| match self.role {
+            Role::Old => receipt.old_records.contains(&self.identity),
+            Role::Own | Role::Auxiliary => receipt.old_records.is_empty(),
+        };
         self.has_receipt_of_guests()
-            && plan.receipts.as_ref().is_some_and(|receipts| receipts.of_ids().next().is_some())
+            && plan.receipts.as_ref().is_some_and(|receipts| receipts.of_ids().any(is_its_receipt))
     }
 }

@@ -24,7 +24,7 @@ use oncegate_policy::routes::KeyRule;
 
 use super::plan::{Plan, PlannedRecord, Readings, Role};
 use super::rule_output::RuleOutput;
-use super::unverified;
+use super::{credentials, unverified};
 use crate::base::clock;
 use crate::base::fingerprint::{LargeValues, fingerprint_of};
 use crate::exchange::keys::identity::{DerivationSettings, append_account};
@@ -37,8 +37,8 @@ use crate::rules::digests::{ShortDigest, ShortHasher};
 /// The longest time for which a record is kept for the sake of its receipt.
 const KEPT_FOR_RECEIPT_MAX: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
-/// For whom a record was written, compared with the request that finds it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// For whom a record was written, compared with the request that finds it. The closest match comes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum WrittenFor {
     /// The record does not say, or its writer had other rules.
     Unknown,
@@ -82,8 +82,36 @@ impl Readings {
         rule_output: &RuleOutput<'_>,
         key: &Key,
     ) {
+        let RuleOutput { rule, output, source } = rule_output;
+        let is_revocable = can_forget_a_user(context, *rule);
+        // Under the route's own rule, the mark in the owner token stops a revoked credential.
+        if is_revocable && output.view.principal.is_none() && rule.old.is_some() {
+            return;
+        }
+
+        let reading = self.add_output(context, settings, rule_output, key);
+        if rule.old.is_none() {
+            self.own = reading;
+        }
+
+        // The authenticator may not have known this user's credential at the first attempt.
+        if is_revocable && output.view.principal.is_some() {
+            let output = credentials::without_user(output);
+            let of_nobody = RuleOutput { rule: *rule, output, source: *source };
+            self.add_output(context, settings, &of_nobody, key);
+        }
+    }
+
+    /// Adds a reading for each setting `tenant` of the output's rule. Returns that of the present setting.
+    fn add_output(
+        &mut self,
+        context: &Context,
+        settings: DerivationSettings<'_>,
+        rule_output: &RuleOutput<'_>,
+        key: &Key,
+    ) -> Option<Reading> {
         let RuleOutput { rule, output, .. } = rule_output;
-        let Some((scope, narrowed)) = lasting_scope(context, settings, rule_output) else { return };
+        let (scope, narrowed) = lasting_scope(settings, rule_output)?;
         let mut account = ShortHasher::default();
         narrowed.frame(|bytes| account.add_framed(bytes));
         account.add_framed(&output.guest(settings.policy, *rule).unwrap_or_default());
@@ -118,28 +146,22 @@ impl Readings {
             reading = Some(Reading { rule, caller, plugin, account, key });
             self.all.extend(reading);
         }
-        if rule.old.is_none() {
-            self.own = reading;
-        }
+        reading
     }
+}
+
+fn can_forget_a_user(context: &Context, rule: KeyRule<'_>) -> bool {
+    let auth = rule.scope.auth().and_then(|name| context.generation.auth(name));
+    auth.is_some_and(|auth| auth.can_forget_a_user())
 }
 
 /// The framed scope that a retry has too, and the parts that the plugin adds to it. A new form of one caller must not
 /// count as another caller, or its retry would pass its own record by.
 fn lasting_scope(
-    context: &Context,
     settings: DerivationSettings<'_>,
     rule_output: &RuleOutput<'_>,
 ) -> Option<(Vec<u8>, Entries)> {
     let RuleOutput { rule, output, .. } = rule_output;
-    let auth = rule.scope.auth().and_then(|name| context.generation.auth(name));
-    let may_be_revoked =
-        output.view.principal.is_none() && auth.is_some_and(|auth| auth.can_forget_a_user());
-    // Under the route's own rule, the mark in the owner token stops a revoked credential.
-    if may_be_revoked && rule.old.is_some() {
-        return None;
-    }
-
     let (scope, narrowed) = output.scope(settings, *rule).ok()?;
     if scope.may_have_jwt
         && let Some(of_subject) = unverified::scope_of_subject(settings, rule_output)
@@ -186,9 +208,12 @@ pub(crate) fn written_for(context: &Context, plan: &Plan, label: Option<&Label>)
     let Some((theirs, readings)) = theirs.reading.zip(plan.readings.as_ref()) else {
         return WrittenFor::Unknown;
     };
-    let Some(own) = readings.all.iter().find(|own| own.rule == theirs.rule) else {
-        return WrittenFor::Unknown;
-    };
+    let by_their_rule = readings.all.iter().filter(|own| own.rule == theirs.rule);
+    by_their_rule.map(|own| compare(own, &theirs)).min().unwrap_or(WrittenFor::Unknown)
+}
+
+/// Compares two readings by one rule.
+fn compare(own: &Reading, theirs: &Reading) -> WrittenFor {
     // Two plugins can add different parts to the scope of one caller.
     let has_other_account = own.plugin == theirs.plugin && own.account != theirs.account;
     if own.caller != theirs.caller || has_other_account {
@@ -215,7 +240,7 @@ impl WrittenFor {
         };
         if !is_anothers {
             Standing::Counts
-        } else if planned.role != Role::Own && plan.primary.role == Role::Own {
+        } else if planned.role != Role::Own && plan.has_own_record() {
             Standing::PassedBy
         } else {
             Standing::Occupied

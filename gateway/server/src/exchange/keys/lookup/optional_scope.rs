@@ -22,16 +22,24 @@ pub(super) fn is_set(context: &Context, plugins: &[String], output: &PluginOutpu
     context.generation.policy.properties_of(&plugins[output.plugin]).optional_scope.is_some()
 }
 
+/// How many optional parts the output's scope has.
+pub(super) fn count_of_parts(context: &Context, rule: KeyRule<'_>, output: &PluginOutput) -> usize {
+    let properties = context.generation.policy.properties_of(&rule.plugins[output.plugin]);
+    let Some(setting) = &properties.optional_scope else { return 0 };
+    output.tracking.scope.len().saturating_sub(setting.required_parts)
+}
+
 /// The output that gives the common identity, if the request has an optional part.
 pub(super) fn common_output<'a>(
     context: &Context,
     rule: KeyRule<'a>,
     current: &PluginOutput,
 ) -> Option<RuleOutput<'a>> {
-    let properties = context.generation.policy.properties_of(&rule.plugins[current.plugin]);
-    let required_count = properties.optional_scope.as_ref()?.required_parts;
-    let optional_count =
-        current.tracking.scope.len().checked_sub(required_count).filter(|count| *count > 0)?;
+    let optional_count = count_of_parts(context, rule, current);
+    if optional_count == 0 {
+        return None;
+    }
+
     let mut output = current.clone();
     // The optional parts come first in the scope.
     output.tracking.scope.drain(..optional_count);

@@ -65,7 +65,8 @@ pub(crate) struct Plan {
 pub(crate) struct Readings {
     /// By the route's own rule.
     pub(super) own: Option<Reading>,
-    /// By each rule, and each earlier setting `tenant`.
+    /// By each rule, and each earlier setting `tenant`. A user whom an authenticator can forget is also read as the
+    /// credential alone.
     pub(super) all: Vec<Reading>,
 }
 
@@ -97,7 +98,7 @@ pub(crate) struct Receipt {
     /// The identities of the key, if a plugin reports it as its earlier key. The receipt then counts only if the
     /// plan has a record under one of them.
     pub(super) only_with: Vec<Identity>,
-    /// The identities of the key, if it is that of an old rule. The receipt is sent only if the request holds one
+    /// The identities of the key, if other requests may have them too, as under an old rule. The receipt is sent only if the request holds one
     /// of those records. Otherwise it is the receipt of another request.
     pub(super) old_records: Vec<Identity>,
 }
@@ -127,9 +128,19 @@ pub(crate) struct PlannedRecord {
     pub(crate) is_old_scope: bool,
     /// Whether it is the common record of a machine's guests. See [`super::guests`].
     pub(crate) is_of_all_guests: bool,
+    /// Whether an authenticator has identified its caller.
+    pub(crate) is_of_user: bool,
+    /// Whether its scope has a value of `optional_scope`.
+    pub(crate) is_of_account: bool,
 }
 
 impl PlannedRecord {
+    /// The record as a request reserves it that holds no record of a user. If the route's own rule gives it, no other
+    /// record can decide in its place, so it is not superseded.
+    pub(crate) fn without_record_of_user(self) -> Self {
+        Self { superseded: self.superseded.filter(|_| self.role != Role::Own), ..self }
+    }
+
     /// Whether it is superseded, and its first attempt may have sent another key upstream. A retry or a probe with
     /// today's key would then miss that execution.
     pub(crate) fn is_superseded_with_other_key(&self) -> bool {
@@ -240,6 +251,14 @@ impl Plan {
     /// Who can reach the record with this identity.
     pub(crate) fn access(&self, identity: &Identity) -> Option<Access> {
         self.in_order().find(|planned| planned.identity == *identity).map(|planned| planned.access)
+    }
+
+    /// Whether the route's own rule gives the request a record. That is the primary one, unless only an old rule
+    /// verifies the caller.
+    pub(super) fn has_own_record(&self) -> bool {
+        let is_own_fallback =
+            |planned: &PlannedRecord| planned.role == Role::Own && planned.superseded.is_some();
+        self.primary.role == Role::Own || self.after.iter().any(is_own_fallback)
     }
 
     /// Whether the request is protected by its key alone.

@@ -54,7 +54,7 @@ impl Receipts {
         let mut content_retention = None;
         for RuleOutput { rule, output, source } in outputs {
             let only_with = match source {
-                Source::Plugins => Vec::new(),
+                Source::Plugins | Source::OwnFallback => Vec::new(),
                 Source::Alternative => identities(context, *rule, output),
                 Source::Misfiled
                 | Source::HeldWithoutOptionalScope
@@ -64,15 +64,16 @@ impl Receipts {
                 | Source::Credential => continue,
             };
             // A plugin's earlier output follows its current one, and is a key of the same kind.
-            if *source == Source::Plugins {
+            if *source != Source::Alternative {
                 content_retention = retention_if_by_content(context, *rule, output);
             }
-            let receipt = receipt(context, *rule, output);
-            receipts.list.extend(receipt.map(|receipt| Receipt {
-                only_with,
-                content_retention,
-                ..receipt
-            }));
+            if let Some(mut receipt) = receipt(context, *rule, output) {
+                // Another user may hold this record, and then has its receipt too.
+                if *source == Source::OwnFallback {
+                    receipt.old_records = identities(context, *rule, output);
+                }
+                receipts.list.push(Receipt { only_with, content_retention, ..receipt });
+            }
             if *source == Source::Plugins && *rule == context.rule() {
                 receipts.accept_ended_overlap(context, output);
             }

@@ -106,7 +106,8 @@ pub(super) fn with_earlier_releases(
         Source::Plugins
         | Source::HeldWithoutOptionalScope
         | Source::EarlierTenant
-        | Source::Credential => Strategy::Reserve,
+        | Source::Credential
+        | Source::OwnFallback => Strategy::Reserve,
         Source::Alternative | Source::Frozen => look_first,
         Source::Misfiled => Strategy::LookFirst(RecordFilter::Misfiled),
         Source::WithoutOptionalScope => Strategy::LookFirst(RecordFilter::Uncorrected),

@@ -32,6 +32,9 @@ pub(super) enum Source {
     EarlierTenant,
     /// The current plugins, for a user's credential as its own caller. See [`super::credentials`].
     Credential,
+    /// The current plugins under the route's own rule, for a caller of `scope_fallback` whom an old rule verifies. Its
+    /// record is marked like that of [`Self::Credential`], unless the request passes the user's record by.
+    OwnFallback,
 }
 
 impl Source {
@@ -41,7 +44,8 @@ impl Source {
             Self::Plugins
             | Self::HeldWithoutOptionalScope
             | Self::EarlierTenant
-            | Self::Credential => true,
+            | Self::Credential
+            | Self::OwnFallback => true,
             Self::Alternative | Self::Misfiled | Self::Frozen | Self::WithoutOptionalScope => false,
         }
     }
@@ -53,7 +57,8 @@ impl Source {
             | Self::WithoutOptionalScope
             | Self::HeldWithoutOptionalScope
             | Self::EarlierTenant
-            | Self::Credential => true,
+            | Self::Credential
+            | Self::OwnFallback => true,
             Self::Plugins | Self::Alternative | Self::Frozen => false,
         }
     }
@@ -66,7 +71,7 @@ impl<'a> RuleOutput<'a> {
             matches!(self.source, Source::WithoutOptionalScope | Source::HeldWithoutOptionalScope);
         if self.rule.old.is_some() || self.output.has_earlier_tenant || lacks_optional_scope {
             Role::Old
-        } else if self.source == Source::Plugins {
+        } else if matches!(self.source, Source::Plugins | Source::OwnFallback) {
             Role::Own
         } else {
             Role::Auxiliary

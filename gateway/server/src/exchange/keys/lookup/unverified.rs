@@ -279,5 +279,7 @@ fn closed(
         is_by_other_caller: false,
         is_old_scope: false,
         is_of_all_guests: false,
+        is_of_user: false,
+        is_of_account: false,
     }
 }
