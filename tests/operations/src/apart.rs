@@ -2,6 +2,7 @@
 //! `docs/reference/overlaps.md`.
 
 use crate::history::{Attempt, History, Lookup, Outcome};
+use crate::request::Request;
 use crate::rule::{Identity, Key};
 
 /// Whether the gateway that served `first` would have kept `attempt` apart from it, as far as the record with the
@@ -25,7 +26,9 @@ pub(crate) fn is_apart_for_writer(
     };
     let is_old_and_derived = !matches!(common.key, Key::Sent(_) | Key::Delivery { .. })
         && own_identity(history, attempt).as_ref() != Some(common);
-    rule.tells_callers_apart(&first.request, &attempt.request)
+    // A credential that was nobody's is the same caller when it is a user's later.
+    let is_revoked = first.request.is_revoked || attempt.request.is_revoked;
+    rule.tells_callers_apart(&first.request, &Request { is_revoked, ..attempt.request })
         || (one.key != other.key && is_old_and_derived)
 }
 

@@ -124,11 +124,40 @@ impl History {
         rules.filter_map(lookup).collect()
     }
 
+    /// The second lookups of a partner or a member, whose caller is the credential itself.
+    pub(crate) fn lookups_of_credential<'a>(&'a self, attempt: &'a Attempt) -> Vec<Lookup<'a>> {
+        let of_credential = |lookup: Lookup<'a>| {
+            let identity = lookup.rule.identity_of_credential(&attempt.request)?;
+            Some(Lookup { identity, ..lookup })
+        };
+        self.lookups(attempt).into_iter().filter_map(of_credential).collect()
+    }
+
     /// The enforced routes that had an old rule as their own, and gave this request the same caller.
     pub(crate) fn originals(&self, old: &Rule, attempt: &Attempt) -> Vec<&Guard> {
-        let request = &attempt.request;
+        let endpoint = attempt.request.endpoint;
+        let guards = self.policies_until(attempt).filter_map(|policy| policy.guard_for(endpoint));
+        Self::originals_among(guards, old, &attempt.request)
+    }
+
+    /// The same for the other spellings of the request's path, to which an old rule can also apply.
+    pub(crate) fn originals_in_other_spelling(&self, old: &Rule, attempt: &Attempt) -> Vec<&Guard> {
+        let endpoint = attempt.request.endpoint;
+        let policies = self.policies_until(attempt);
+        let guards = policies.flat_map(|policy| policy.guards_for_other_spelling(endpoint));
+        Self::originals_among(guards, old, &attempt.request)
+    }
+
+    fn policies_until(&self, attempt: &Attempt) -> impl Iterator<Item = &Policy> {
         let earlier = self.deployments.iter().filter(|deployment| deployment.began <= attempt.at);
-        let guards = earlier.filter_map(|deployment| deployment.policy.guard_for(request.endpoint));
+        earlier.map(|deployment| &deployment.policy)
+    }
+
+    fn originals_among<'a>(
+        guards: impl Iterator<Item = &'a Guard>,
+        old: &Rule,
+        request: &Request,
+    ) -> Vec<&'a Guard> {
         let is_original = |guard: &&Guard| {
             let with_tenant = Rule { scope: old.scope, ..guard.rule.clone() };
             !guard.is_shadow
@@ -181,6 +210,11 @@ impl Deployment {
 impl Attempt {
     pub(crate) fn has_run(&self) -> bool {
         matches!(self.outcome, Outcome::Ran { .. })
+    }
+
+    /// Whether the API has responded to it, so that the gateway has stored the response under its rules.
+    pub(crate) fn has_record(&self) -> bool {
+        self.has_run() || matches!(self.outcome, Outcome::Replayed { by_receipt: true, .. })
     }
 
     pub(crate) fn is_declined(&self) -> bool {

@@ -146,10 +146,12 @@ impl Rule {
         self.keys.iter().copied().find(|source| source.key(request).is_some())
     }
 
-    /// The identity that a member's request also has, because it would have that after a revocation.
-    pub(crate) fn identity_if_revoked(&self, request: &Request) -> Option<Identity> {
-        let is_member = matches!(self.caller(request), Some(Caller::Member(_)));
-        self.identity(&Request { is_revoked: true, ..*request }).filter(|_| is_member)
+    /// The identity that the request of a partner or a member also has, because it would have that after a revocation.
+    pub(crate) fn identity_of_credential(&self, request: &Request) -> Option<Identity> {
+        let own = self.identity(request)?;
+        let caller = self.caller_by_fallback(request)?;
+        let can_be_revoked = matches!(own.caller, Caller::Partner(_) | Caller::Member(_));
+        can_be_revoked.then_some(Identity { caller, ..own })
     }
 
     /// `None` if the rule finds no key in the request, or refuses its signature.

@@ -31,7 +31,8 @@ pub(crate) fn judge_withheld(history: &History, attempt: &Attempt) -> Verdict {
     let has_closed_record =
         history.lookups(attempt).iter().any(|lookup| is_closed(&lookup.identity));
     let mut best = None;
-    for other in history.earlier().iter().filter(|other| other.has_run() && !other.is_declined()) {
+    for other in history.earlier().iter().filter(|other| other.has_record() && !other.is_declined())
+    {
         let exception = if may_share_record(history, other, attempt) {
             Some(Exception::Unverified)
         } else if has_closed_record {
@@ -49,16 +50,8 @@ pub(crate) fn judge_withheld(history: &History, attempt: &Attempt) -> Verdict {
 
 /// The verdict on an attempt that got 422, or the unknown outcome of an earlier attempt.
 pub(crate) fn judge_conflict(history: &History, attempt: &Attempt) -> Verdict {
-    let has_record = |other: &&Attempt| match other.outcome {
-        Outcome::Ran { .. } | Outcome::Replayed { by_receipt: true, .. } => true,
-        Outcome::Replayed { .. }
-        | Outcome::Mismatch
-        | Outcome::Held
-        | Outcome::Withheld
-        | Outcome::Refused => false,
-    };
     let mut best = None;
-    for other in history.earlier().iter().filter(has_record) {
+    for other in history.earlier().iter().filter(|other| other.has_record()) {
         let is_retry = other.operation == attempt.operation;
         let verdict = match attempt.outcome {
             Outcome::Mismatch if is_occupied(history, other, attempt) => {
@@ -75,10 +68,7 @@ pub(crate) fn judge_conflict(history: &History, attempt: &Attempt) -> Verdict {
             Outcome::Held => common_record(history, other, attempt).map(Verdict::Excepted),
             // A reused key is refused on purpose.
             _ if comparisons(history, other, attempt).contains(&false) => {
-                let is_common = common_record(history, other, attempt).is_some()
-                    || (history.lookups(attempt).iter())
-                        .any(|read| has_credential(history, other, attempt, &read.identity));
-                is_common.then_some(Verdict::Kept)
+                common_record(history, other, attempt).map(|_| Verdict::Kept)
             }
             Outcome::Ran { .. }
             | Outcome::Replayed { .. }
@@ -115,28 +105,19 @@ fn is_occupied(history: &History, first: &Attempt, attempt: &Attempt) -> bool {
     })
 }
 
-/// Whether the route has an `optional_scope`, and gives `attempt` the second record of a user's request `first`.
+/// Whether the route has an `optional_scope` for which `attempt` has no value, and one of its rules gives it the second
+/// record of a user's request `first`.
 fn finds_record_of_credential(history: &History, first: &Attempt, attempt: &Attempt) -> bool {
-    let source = history.guard_of(attempt).and_then(|guard| guard.rule.source(&attempt.request));
-    let Some(own) = own_identity(history, attempt) else { return false };
-
-    source == Some(KeySource::KeyHeaderForShop) && has_credential(history, first, attempt, &own)
-}
-
-/// Whether `identity` is the second record of a user's request `first`, whose caller is the user's credential.
-fn has_credential(
-    history: &History,
-    first: &Attempt,
-    attempt: &Attempt,
-    identity: &Identity,
-) -> bool {
-    history.lookups(first).iter().any(|written| {
-        let credential = written.rule.caller_by_fallback(&first.request);
-        matches!(written.identity.caller, Caller::Partner(_) | Caller::Member(_))
-            && credential
-                .is_some_and(|caller| *identity == Identity { caller, ..written.identity.clone() })
-            && is_alive(history, first, written, attempt)
-    })
+    let read = history.lookups(attempt);
+    let has_optional_scope = |lookup: &Lookup<'_>| {
+        lookup.rule.source(&attempt.request) == Some(KeySource::KeyHeaderForShop)
+    };
+    let is_found = |held: &Lookup<'_>| {
+        held.identity.shop.is_none()
+            && read.iter().any(|read| read.identity == held.identity)
+            && is_alive(history, first, held, attempt)
+    };
+    read.iter().any(has_optional_scope) && history.lookups_of_credential(first).iter().any(is_found)
 }
 
 /// Whether two requests are equal, by each fingerprint that either of their routes has or accepts.
@@ -169,18 +150,33 @@ fn common_records(history: &History, first: &Attempt, attempt: &Attempt) -> Vec<
         let identity = guard.rule.identity(&Request { is_revoked, ..first.request })?;
         Some(Lookup { rule: &guard.rule, identity, until: None })
     });
+    let written: Vec<_> = history.lookups(first).into_iter().chain(by_present_rule).collect();
+    let read = history.lookups(attempt);
+    let mut exceptions = exceptions_between(history, first, &written, attempt, &read);
+
+    // A user's credential can be the caller of the other request. Two users do not find each other by it.
+    let [held, looked_for] = [first, attempt].map(|it| history.lookups_of_credential(it));
+    exceptions.extend(exceptions_between(history, first, &held, attempt, &read));
+    exceptions.extend(exceptions_between(history, first, &written, attempt, &looked_for));
+    exceptions
+}
+
+fn exceptions_between(
+    history: &History,
+    first: &Attempt,
+    all_written: &[Lookup<'_>],
+    attempt: &Attempt,
+    all_read: &[Lookup<'_>],
+) -> Vec<Exception> {
     let mut exceptions = Vec::new();
-    for written in history.lookups(first).into_iter().chain(by_present_rule) {
-        for read in history.lookups(attempt) {
-            if !is_alive(history, first, &written, attempt) {
-                continue;
-            }
+    for written in all_written.iter().filter(|written| is_alive(history, first, written, attempt)) {
+        for read in all_read {
             let exception = match written.identity == read.identity {
-                true => merged_by(history, first, &written, attempt, &read),
-                false => shared_by_callers(history, first, &written, attempt, &read),
+                true => merged_by(history, first, written, attempt, read),
+                false => shared_by_callers(history, first, written, attempt, read),
             };
             let is_excluded = exception != Some(Exception::GuestsShareReceipt)
-                && must_be_apart(history, first, attempt, &read);
+                && must_be_apart(history, first, attempt, read);
             exceptions.extend(exception.filter(|_| !is_excluded));
         }
     }
@@ -275,8 +271,9 @@ fn standing(history: &History, attempt: &Attempt, lookup: &Lookup<'_>) -> Option
 
 /// Whether the old rule has had the request's host and method, with another spelling of its path.
 fn has_had_other_spelling(history: &History, old: &Rule, attempt: &Attempt) -> bool {
-    let Some(endpoint) = attempt.request.endpoint.as_routes_spell_it() else { return false };
-    let mut guards = history.deployments.iter().filter_map(|it| it.policy.guard_for(endpoint));
+    let policies = history.deployments.iter().map(|deployment| &deployment.policy);
+    let mut guards =
+        policies.flat_map(|policy| policy.guards_for_other_spelling(attempt.request.endpoint));
     guards.any(|guard| !guard.is_shadow && old.repeats(&guard.rule))
 }
 

@@ -5,6 +5,7 @@ use crate::exception::Exception;
 use crate::history::{Attempt, Deployment, History, KEEP_UNKNOWN, Lookup, OldRule, Outcome};
 use crate::policy::Guard;
 use crate::request::{Endpoint, Signature};
+use crate::rule::Rule;
 use crate::{Fault, Seconds, Verdict, unverified};
 
 /// A policy counts as serving for this long after its last gateway has stopped.
@@ -88,9 +89,8 @@ fn refusal_of_fallback(history: &History, guard: &Guard, attempt: &Attempt) -> O
             && lookups.iter().any(|lookup| lookup.identity.caller.is_verified())
     };
     let has_held_credential = |other: &Attempt| {
-        let lookups = history.lookups(other);
-        let mut held = lookups.iter().filter_map(|by| by.rule.identity_if_revoked(&other.request));
-        held.any(|identity| own.iter().any(|own| own.identity == identity))
+        let held = history.lookups_of_credential(other);
+        held.iter().any(|held| own.iter().any(|own| own.identity == held.identity))
     };
     if history.earlier().iter().any(has_held_credential) {
         return Some(Exception::Revoked);
@@ -101,7 +101,7 @@ fn refusal_of_fallback(history: &History, guard: &Guard, attempt: &Attempt) -> O
 /// Whether the retry must find the record that `first` has left under its credential, which was revoked since.
 fn is_held_for_revocation(history: &History, first: &Attempt, retry: &Attempt) -> bool {
     let Some(guard) = history.guard_of(first) else { return false };
-    let held = guard.rule.identity_if_revoked(&first.request);
+    let held = guard.rule.identity_of_credential(&first.request);
     // The same credential of another operation may have had that record.
     let mut before = history.attempts.iter().filter(|other| other.at < first.at);
     let is_new = before.all(|other| other.request.body.id != first.request.body.id);
@@ -205,22 +205,39 @@ fn undoes_new_guard(history: &History, later: &Deployment, endpoint: Endpoint) -
 /// Whether `other` treats the request as some gateway has without interruption, since before the policy of `first`
 /// began to serve.
 fn is_behind(history: &History, first: &Attempt, other: &Deployment) -> bool {
-    let endpoint = first.request.endpoint;
-    let handling_by = |deployment: &'_ Deployment| {
-        let route = deployment.policy.route_for(endpoint)?;
-        Some(route.guard.as_ref().map(|guard| guard.rule.clone()))
-    };
+    handled_since(history, other, first.request.endpoint)
+        <= history.deployments[first.deployment].began
+}
 
+/// Whether `other` has a rule from before the policy of `first`, and a gateway had returned to it before `first` was
+/// sent. That rollback could not know of the request.
+fn was_rolled_back_before(history: &History, first: &Attempt, other: &Deployment) -> bool {
+    let endpoint = first.request.endpoint;
+    let own = &history.deployments[first.deployment];
+    let mut before = history.deployments.iter().filter(|earlier| earlier.began < own.began);
+
+    handled_since(history, other, endpoint) <= first.at
+        && before.any(|earlier| handling_by(earlier, endpoint) == handling_by(other, endpoint))
+}
+
+/// Since when some gateway has treated this endpoint as `deployment` does, without interruption.
+fn handled_since(history: &History, deployment: &Deployment, endpoint: Endpoint) -> Seconds {
     // Go back in time, from one such deployment to the one that it has joined or replaced.
-    let mut since = other.began;
+    let mut since = deployment.began;
     for earlier in history.deployments.iter().rev() {
         if earlier.served_between(since.saturating_sub(STILL_SERVING), since)
-            && handling_by(earlier) == handling_by(other)
+            && handling_by(earlier, endpoint) == handling_by(deployment, endpoint)
         {
             since = earlier.began;
         }
     }
-    since <= history.deployments[first.deployment].began
+    since
+}
+
+/// `None` without a route, and `Some(None)` without a guard.
+fn handling_by(deployment: &Deployment, endpoint: Endpoint) -> Option<Option<&Rule>> {
+    let route = deployment.policy.route_for(endpoint)?;
+    Some(route.guard.as_ref().map(|guard| &guard.rule))
 }
 
 /// Whether a gateway has started with this policy while no record was promised to be alive.
@@ -289,7 +306,11 @@ fn excuse_of_old_rule(
     retry: &Attempt,
 ) -> Option<Exception> {
     let old = lookup.rule;
-    let original = history.originals(old, first).iter().map(|original| original.retention).min();
+    let mut originals = history.originals(old, first);
+    if originals.is_empty() {
+        originals = history.originals_in_other_spelling(old, first);
+    }
+    let original = originals.iter().map(|original| original.retention).min();
     if expiry(history, first, guard) <= retry.at {
         return Some(Exception::Expired);
     }
@@ -345,7 +366,11 @@ fn excuse_of_deployment(
         Some(&other.identity) == identity.as_ref() && !has_passed_by(history, first, other)
     });
     if !was_recorded {
-        return is_behind(history, first, later).then_some(Exception::GatewayBehind);
+        if is_behind(history, first, later) {
+            return Some(Exception::GatewayBehind);
+        }
+        return was_rolled_back_before(history, first, later)
+            .then_some(Exception::RollbackUnderWay);
     }
     if identity != guard.rule.identity(&retry.request) {
         return Some(Exception::RolledBack);

@@ -12,6 +12,7 @@
 //! `make simulation` runs 20,000 histories from a new seed, and `make simulation SEED=7` prints one.
 
 mod api;
+mod cases;
 mod clients;
 mod edits;
 mod fixture;
@@ -23,6 +24,7 @@ mod steps;
 mod tally;
 mod world;
 
+use std::cell::LazyCell;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
@@ -38,6 +40,10 @@ use self::world::{Failure, Run};
 const SEEDED_HISTORIES: u64 = 100;
 /// How many failures of one run are shortened and printed.
 const PRINTED_FAILURES_MAX: u64 = 3;
+
+/// The gateway's own allocator. The system's took an eighth of the simulation's time.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn from_env(name: &str) -> Option<u64> {
     std::env::var(name).ok().and_then(|value| value.parse().ok())
@@ -92,25 +98,41 @@ fn shorten(fixture: &Fixture, mut steps: Vec<Step>) -> Run {
     shortest
 }
 
-fn print_failure(seed: u64) {
-    let run = shorten(&Fixture::new(), steps::of_seed(seed));
+fn print_failure(fixture: &Fixture, seed: u64) {
+    let run = shorten(fixture, steps::of_seed(seed));
     println!("seed {seed}, shortened:\n{}", run.log);
     println!("once more: make simulation SEED={seed}\n");
 }
 
+/// Runs the seeds, and prints their histories.
+fn print_all(seeds: &[u64]) {
+    let fixture = Fixture::new();
+    let mut tally = Tally::default();
+    let mut failed = Vec::new();
+    for &seed in seeds {
+        let run = world::run(&fixture, &steps::of_seed(seed));
+        tally.add(run.tally);
+        if run.failure.is_some() {
+            print_failure(&fixture, seed);
+            failed.push(seed);
+        } else {
+            println!("seed {seed}:\n{}", run.log);
+        }
+    }
+
+    println!("{}", tally.summary());
+    assert!(failed.is_empty(), "these seeds break a promise: {failed:?}");
+}
+
 /// `ONCEGATE_HISTORIES` sets how many are tried, and `ONCEGATE_FIRST_SEED` which. `ONCEGATE_PRINTED` sets how many
-/// failures are printed. `ONCEGATE_SEED` runs and prints one history.
+/// failures are printed. `ONCEGATE_SEED` runs and prints one history, or several with commas between their seeds.
 #[test]
 fn histories_of_policy_changes_keep_the_promises() {
-    if let Some(seed) = from_env("ONCEGATE_SEED") {
-        let run = world::run(&Fixture::new(), &steps::of_seed(seed));
-        match run.failure {
-            Some(_) => print_failure(seed),
-            None => println!("{}", run.log),
-        }
-        println!("{}", run.tally.summary());
-        return assert!(run.failure.is_none(), "seed {seed} breaks a promise");
+    if let Some(list) = std::env::var("ONCEGATE_SEED").ok().filter(|list| !list.is_empty()) {
+        let seeds = list.split(',').map(|seed| seed.parse().expect("a seed"));
+        return print_all(&Vec::from_iter(seeds));
     }
+
     let first = from_env("ONCEGATE_FIRST_SEED").unwrap_or(0);
     let count = from_env("ONCEGATE_HISTORIES").unwrap_or(SEEDED_HISTORIES);
     println!("the first seed is {first}");
@@ -118,7 +140,10 @@ fn histories_of_policy_changes_keep_the_promises() {
     let (tally, failed) = run_all(&Vec::from_iter(first..first + count));
     println!("{tally}\nseeds {first} to {}, in {} s", first + count - 1, began.elapsed().as_secs());
     let printed = from_env("ONCEGATE_PRINTED").unwrap_or(PRINTED_FAILURES_MAX);
-    failed.iter().take(printed as usize).for_each(|seed| print_failure(*seed));
+    let fixture = LazyCell::new(Fixture::new);
+    for seed in failed.iter().take(printed as usize) {
+        print_failure(&fixture, *seed);
+    }
     println!("{}", tally.summary());
     assert!(failed.is_empty(), "these seeds break a promise: {failed:?}");
     if count >= SEEDED_HISTORIES {

@@ -222,6 +222,8 @@ fn new_route(random: &mut Random) -> FileRoute {
 pub(super) fn guard_in_shadow_mode(random: &mut Random) -> Guard {
     let mut guard = new_guard(random);
     guard.rule.keys = vec![KeySource::KeyHeader];
+    // Not every scope can have a fallback.
+    guard.rule.fallback.clear();
     Guard { is_shadow: true, has_receipts: false, ..guard }
 }
 

@@ -44,6 +44,12 @@ impl World<'_> {
                 break file;
             }
         };
+        self.begin_with(file).await;
+        Ok(())
+    }
+
+    /// Starts both gateways.
+    pub(super) async fn begin_with(&mut self, file: PolicyFile) {
         self.save(file, "the first policy");
         for member in 0..2 {
             let loaded = self.load(&self.file).expect("a valid policy");
@@ -53,7 +59,6 @@ impl World<'_> {
             self.members.push(Member { node, file: self.file.clone(), deployment: member });
             self.note_deployment(member, Way::Reload);
         }
-        Ok(())
     }
 
     pub(super) async fn change(&mut self, random: &mut Random) -> Result<(), End> {
@@ -294,7 +299,7 @@ impl World<'_> {
         KeyHistory::of_store(stored.map(|stored| stored.rules).unwrap_or_default())
     }
 
-    fn save(&mut self, mut file: PolicyFile, what: &str) {
+    pub(super) fn save(&mut self, mut file: PolicyFile, what: &str) {
         self.files_written += 1;
         file.number = self.files_written;
         self.log(format!("file {}: {what}{}", file.number, file.describe_changes(&self.file)));

@@ -1,7 +1,7 @@
 //! Tells the model which overlaps apply to a request. Their requests and their ends are read from the operator's file,
 //! so that a gateway which applies an overlap wrongly does not provide its own excuse.
 
-use oncegate_operations::{Endpoint, OldRule, Request, Seconds, is_path_of, is_variant_of};
+use oncegate_operations::{Endpoint, OldRule, Policy, Request, Seconds, is_path_of, is_variant_of};
 use serde_json::Value;
 
 use super::policy_file::old_rule;
@@ -11,12 +11,15 @@ use crate::base::clock;
 /// A record can live for this many times the retention.
 const LIFETIME: Seconds = 8;
 
-/// The running overlaps for this request, and the ended ones whose fingerprint may still be needed.
-pub(super) fn of(member: &Member, request: &Request) -> Vec<OldRule> {
-    let policy = member.file.policy();
+/// The running overlaps for this request, and the ended ones whose fingerprint may still be needed. `policy` is that
+/// of the gateway `member`.
+pub(super) fn of(member: &Member, policy: &Policy, request: &Request) -> Vec<OldRule> {
     let Some(route) = policy.route_for(request.endpoint) else { return Vec::new() };
     let Some(guard) = &route.guard else { return Vec::new() };
     let position = policy.routes.iter().position(|other| other == route).expect("its route");
+    if member.file.routes[position].overlaps.is_empty() {
+        return Vec::new();
+    }
 
     // The names of plugins and authenticators are resolved as the gateway has loaded them.
     let generation = member.node.gateway.generation.load();
@@ -40,7 +43,7 @@ pub(super) fn of(member: &Member, request: &Request) -> Vec<OldRule> {
     overlaps
 }
 
-fn end_of(table: &Value) -> Seconds {
+pub(super) fn end_of(table: &Value) -> Seconds {
     let until = humantime::parse_rfc3339(table["until"].as_str().expect("an end"));
     clock::since_1970(until.expect("a time")).as_secs()
 }

@@ -8,8 +8,8 @@ use std::time::Duration;
 use http_body_util::BodyExt as _;
 use oncegate_core::Timestamp;
 use oncegate_operations::{
-    Attempt, Fault, History, Outcome, Policy, Request, Seconds, Verdict, is_promised_across_change,
-    judge,
+    Attempt, Fault, History, OldRule, Outcome, Policy, Request, Seconds, Verdict,
+    is_promised_across_change, judge,
 };
 use oncegate_store::metadata_names::POLICY_HISTORY;
 use oncegate_store::{Clock, MemoryStore, Store as _};
@@ -81,21 +81,11 @@ pub(super) struct World<'a> {
     pub(super) history: History,
     pub(super) tally: Tally,
     clock: Clock,
-    log: String,
+    pub(super) log: String,
 }
 
 pub(super) fn run(fixture: &Fixture, steps: &[Step]) -> Run {
-    let clock = Clock::manual(Timestamp(BEGINNING * 1_000_000));
-    let for_threads = clock.clone();
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_time()
-        .start_paused(true)
-        .on_thread_start(move || clock::SIMULATED.set(for_threads.clone()))
-        .build()
-        .expect("a runtime");
-    clock::SIMULATED.set(clock.clone());
-    let run = runtime.block_on(async {
-        let mut world = World::new(fixture, clock);
+    with_world(fixture, async |mut world| {
         let mut steps_done = 0;
         let mut failure = None;
         for step in steps {
@@ -109,9 +99,26 @@ pub(super) fn run(fixture: &Fixture, steps: &[Step]) -> Run {
         }
         world.tally.histories = 1;
         Run { log: world.log, tally: world.tally, failure, steps_done }
-    });
+    })
+}
+
+/// Runs `script` in a world without gateways, on a runtime with a paused clock.
+pub(super) fn with_world<'a, T>(
+    fixture: &'a Fixture,
+    script: impl AsyncFnOnce(World<'a>) -> T,
+) -> T {
+    let clock = Clock::manual(Timestamp(BEGINNING * 1_000_000));
+    let for_threads = clock.clone();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .start_paused(true)
+        .on_thread_start(move || clock::SIMULATED.set(for_threads.clone()))
+        .build()
+        .expect("a runtime");
+    clock::SIMULATED.set(clock.clone());
+    let result = runtime.block_on(async { script(World::new(fixture, clock)).await });
     clock::SIMULATED.set(Clock::wall());
-    run
+    result
 }
 
 impl<'a> World<'a> {
@@ -191,8 +198,12 @@ impl<'a> World<'a> {
     fn needs_overlap(&self, policy: &Policy, request: &Request) -> bool {
         let guard = policy.route_for(request.endpoint).and_then(|route| route.guard.as_ref());
         guard.is_some_and(|guard| !guard.rule.protects(request))
-            && (overlaps::of(&self.members[0], request).iter())
-                .any(|old| old.rule.protects(request))
+            && self.overlaps_at(0, request).iter().any(|old| old.rule.protects(request))
+    }
+
+    fn overlaps_at(&self, member: usize, request: &Request) -> Vec<OldRule> {
+        let member = &self.members[member];
+        overlaps::of(member, &self.history.deployments[member.deployment].policy, request)
     }
 
     /// Sends a protected request to every endpoint that has a guard, before a change. Where there are requests that
@@ -276,7 +287,6 @@ impl<'a> World<'a> {
     ) -> Result<(), End> {
         self.clock.pass(Duration::from_secs(1));
         let member = random.below(2);
-        let position = self.history.attempts.len();
         // With receipts, the gateway sends a request again, so one lost response is not yet an unknown outcome.
         let losses = if random.chance(15) { random.one_of(&[1, usize::MAX]) } else { 0 };
         let is_declined = random.chance(10) && losses == 0;
@@ -285,9 +295,23 @@ impl<'a> World<'a> {
             self.send_throttled(member, &request).await;
         }
 
-        let is_revoked = request.is_revoked;
+        let planned = Visit { losses, is_declined, ..Visit::default() };
+        self.send_to(member, operation, request, what, planned).await
+    }
+
+    /// Sends a request to one gateway, and asks the model about it. `planned` says what the API does.
+    pub(super) async fn send_to(
+        &mut self,
+        member: usize,
+        operation: u32,
+        request: Request,
+        what: String,
+        planned: Visit,
+    ) -> Result<(), End> {
+        let position = self.history.attempts.len();
+        let is_retry = self.history.attempts.iter().any(|other| other.operation == operation);
         self.api.lock().current =
-            Visit { attempt: position, losses, is_declined, is_revoked, ..Visit::default() };
+            Visit { attempt: position, is_revoked: request.is_revoked, ..planned };
         let Member { node, deployment, .. } = &self.members[member];
         let response =
             exchange(Arc::clone(&node.gateway), clients::to_http(&request, self.fixture)).await;
@@ -306,7 +330,7 @@ impl<'a> World<'a> {
             self.log(format!("#{position} {what}\n    gateway {member}: {status} {said}: {body}"));
             return Err(self.fail(Fault::DeadEnd, "no history expects this response".to_owned()));
         };
-        let overlaps = overlaps::of(&self.members[member], &request);
+        let overlaps = self.overlaps_at(member, &request);
         let at = clock::seconds();
         self.history.attempts.push(Attempt {
             operation,
@@ -321,7 +345,7 @@ impl<'a> World<'a> {
         self.tally.retries_across_changes += u64::from(is_promised_across_change(&self.history));
 
         let result = match outcome {
-            Outcome::Ran { .. } if visit.losses < losses => {
+            Outcome::Ran { .. } if visit.losses < planned.losses => {
                 "ran, and its response was lost".to_owned()
             }
             Outcome::Ran { .. } => "ran".to_owned(),

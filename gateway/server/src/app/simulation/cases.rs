@@ -1,0 +1,284 @@
+//! Histories that have shown a fault of the gateway, reduced to their essential steps. Unlike a seed, they keep their
+//! meaning when the generator changes.
+
+use std::sync::LazyLock;
+
+use oncegate_operations::{
+    ApiKey, Body, Credential, Endpoint, Fingerprint, Guard, Issuer, KeySource, Outcome, Pattern,
+    Request, Route, Rule, Scope, Seconds, Signature, Token,
+};
+use parking_lot::Mutex;
+
+use super::api::Visit;
+use super::fixture::Fixture;
+use super::overlaps::end_of;
+use super::policy_file::FileRoute;
+use super::steps::Random;
+use super::world::{DAY, End, MINUTE, World, with_world};
+use crate::base::clock;
+
+/// It has a key and a caller under every rule.
+const REQUEST: Request = Request {
+    endpoint: Endpoint { host: "shop.example", method: "POST", path: "/pay" },
+    coupon: None,
+    key: Some(4),
+    order_key: Some(5),
+    delivery: None,
+    signature: Signature::Missing,
+    account: Some("ana"),
+    api_key: Some(ApiKey { owner: "acme", serial: 0 }),
+    is_revoked: false,
+    token: Some(Token::User { issuer: Issuer::North, name: "ana", tenant: [None; 2], serial: 0 }),
+    cart: Some("ana"),
+    shop: Some("east"),
+    body: Body { id: 4, amount: 5, sent_at: 0 },
+};
+const REVOKED: Request = Request { is_revoked: true, ..REQUEST };
+const ACCOUNT: Scope = Scope::Header(Credential::Account);
+
+fn users(claims: usize) -> Scope {
+    Scope::Users { issuer: Issuer::North, claims }
+}
+
+fn guard(keys: &[KeySource], scope: Scope, fallback: &[Credential]) -> Guard {
+    let rule = Rule {
+        operation: "pay".to_owned(),
+        keys: keys.to_vec(),
+        scope,
+        fallback: fallback.to_vec(),
+        fingerprint: Fingerprint::Raw,
+    };
+    Guard {
+        rule,
+        retention: DAY,
+        is_shadow: false,
+        has_receipts: false,
+        forwards: true,
+        forgets: false,
+    }
+}
+
+fn route(path: &'static str, guard: Option<Guard>) -> Route {
+    Route { pattern: Pattern { host: None, methods: &["POST"], path, has_variants: false }, guard }
+}
+
+fn case(script: impl AsyncFnOnce(&mut World<'_>)) {
+    static FIXTURE: LazyLock<Mutex<Fixture>> = LazyLock::new(|| Mutex::new(Fixture::new()));
+    with_world(&FIXTURE.lock(), async |mut world| script(&mut world).await);
+}
+
+impl World<'_> {
+    /// Gives both gateways these routes, with the overlaps that the gateway asks for.
+    async fn serve_routes(&mut self, routes: Vec<Route>) {
+        let mut file = self.file.clone();
+        file.routes.clear();
+        for (position, route) in routes.into_iter().enumerate() {
+            let earlier = self.file.routes.get(position).filter(|_| route.guard.is_some());
+            let overlaps = earlier.map(|earlier| earlier.overlaps.clone()).unwrap_or_default();
+            file.routes.push(FileRoute { id: position as u64, route, overlaps });
+        }
+
+        if self.members.is_empty() {
+            return self.begin_with(file).await;
+        }
+        self.save(file, "the operator edits the policy");
+        let result = self.finish_roll_out(&mut Random::new(0)).await;
+        self.expect_no_fault(result);
+    }
+
+    /// The same with one route, for `/pay`.
+    async fn serve(&mut self, guard: Guard) {
+        self.serve_routes(vec![route("/pay", Some(guard))]).await;
+    }
+
+    /// Sends an attempt of the operation that the case is about.
+    async fn attempt(&mut self, request: Request) -> Outcome {
+        self.pass(1).await;
+        let result = self.send_to(0, 0, request, "attempt".to_owned(), Visit::default()).await;
+        self.expect_no_fault(result);
+        self.history.attempts.last().expect("an attempt").outcome
+    }
+
+    /// Sends another operation, which must run.
+    async fn expect_other_execution(&mut self, request: Request) {
+        let operation = self.history.attempts.len() as u32 + 1;
+        let result =
+            self.send_to(0, operation, request, "other".to_owned(), Visit::default()).await;
+        self.expect_no_fault(result);
+        let outcome = self.history.attempts.last().expect("an attempt").outcome;
+        assert!(matches!(outcome, Outcome::Ran { is_protected: true, .. }), "{}", self.log);
+    }
+
+    async fn expect_execution(&mut self, request: Request) {
+        let outcome = self.attempt(request).await;
+        assert!(matches!(outcome, Outcome::Ran { is_protected: true, .. }), "{}", self.log);
+    }
+
+    async fn expect_replay(&mut self, request: Request) {
+        let outcome = self.attempt(request).await;
+        assert!(matches!(outcome, Outcome::Replayed { by_receipt: false, .. }), "{}", self.log);
+    }
+
+    /// A gateway starts with any policy if its store is empty.
+    async fn store_other_request(&mut self) {
+        let body = Body { id: 8, ..REQUEST.body };
+        let other = Request { key: Some(8), order_key: Some(9), body, ..REQUEST };
+        self.expect_other_execution(other).await;
+    }
+
+    fn expect_no_fault(&self, result: Result<(), End>) {
+        assert!(result.is_ok(), "{}", self.log);
+    }
+
+    /// The time until the last overlap of the first route ends.
+    fn rest_of_overlaps(&self) -> Seconds {
+        let ends = self.file.routes[0].overlaps.iter().map(end_of);
+        ends.max().expect("an overlap") - clock::seconds()
+    }
+}
+
+#[test]
+fn every_spelling_of_a_path_keeps_its_records_when_it_returns_to_its_first_route() {
+    case(async |world| {
+        let first = route("/pay", Some(guard(&[KeySource::OrderId], ACCOUNT, &[])));
+        let mut second = guard(&[KeySource::KeyHeader], ACCOUNT, &[]);
+        second.rule.operation = "other".to_owned();
+        let open = vec![first.clone(), route("/{resource}", None)];
+        let guarded = vec![first, route("/{resource}", Some(second))];
+        let request =
+            Request { endpoint: Endpoint { path: "/Pay", ..REQUEST.endpoint }, ..REQUEST };
+
+        world.serve_routes(open.clone()).await;
+        world.store_other_request().await;
+        world.serve_routes(guarded).await;
+        world.pass(30 * DAY).await;
+
+        world.expect_execution(request).await;
+        world.serve_routes(open).await;
+        world.expect_replay(request).await;
+    });
+}
+
+#[test]
+fn a_record_of_two_old_rules_has_the_longer_retention() {
+    case(async |world| {
+        let short = |keys, scope| Guard { retention: 10 * MINUTE, ..guard(keys, scope, &[]) };
+        let cart = Scope::Header(Credential::Cart);
+        world.serve(guard(&[KeySource::OrderHeader], cart, &[])).await;
+        world.store_other_request().await;
+        world.serve(short(&[KeySource::OrderHeader, KeySource::Content], cart)).await;
+        world.serve(guard(&[KeySource::KeyHeader], ACCOUNT, &[])).await;
+        assert_eq!(world.file.routes[0].overlaps.len(), 2, "{}", world.log);
+
+        let of_old_client = Request { key: None, ..REQUEST };
+        world.expect_execution(of_old_client).await;
+        world.pass(15 * MINUTE).await;
+        world.expect_replay(of_old_client).await;
+    });
+}
+
+#[test]
+fn the_record_of_a_credential_is_not_mistaken_for_that_of_another_account() {
+    for shop in [Some("east"), None] {
+        case(async |world| {
+            let keys = &[KeySource::KeyHeaderForShop];
+            let request = Request { shop, ..REQUEST };
+            world.serve(guard(keys, Scope::Header(Credential::Cart), &[])).await;
+            world.store_other_request().await;
+            world.serve(guard(keys, Scope::Members, &[Credential::ApiKey, Credential::Cart])).await;
+
+            world.expect_execution(request).await;
+            world.serve(guard(keys, users(0), &[])).await;
+            world.expect_replay(request).await;
+        });
+    }
+}
+
+#[test]
+fn the_record_of_a_credential_is_not_mistaken_for_that_of_another_tenant() {
+    case(async |world| {
+        let mut of_users = guard(&[KeySource::OrderHeader], users(0), &[]);
+        of_users.rule.operation = "other".to_owned();
+        let of_members = guard(&[KeySource::KeyHeader], Scope::Members, &[Credential::ApiKey]);
+        let of_members = route("/pay", Some(of_members));
+        world
+            .serve_routes(vec![route("/{*rest}", Some(of_users.clone())), of_members.clone()])
+            .await;
+        world.expect_execution(REQUEST).await;
+
+        of_users.rule.scope = users(1);
+        world.serve_routes(vec![route("/{*rest}", Some(of_users.clone())), of_members]).await;
+        world.serve_routes(vec![route("/{*rest}", Some(of_users))]).await;
+        world.expect_replay(REVOKED).await;
+    });
+}
+
+#[test]
+fn a_credential_that_becomes_a_users_finds_its_record_after_two_changes_of_the_key() {
+    case(async |world| {
+        let with_key = |key| guard(&[key], Scope::Members, &[Credential::ApiKey]);
+        world.serve(with_key(KeySource::KeyHeader)).await;
+        world.store_other_request().await;
+        world.serve(with_key(KeySource::OrderHeader)).await;
+
+        world.expect_execution(REVOKED).await;
+        world.serve(with_key(KeySource::OrderId)).await;
+        world.expect_replay(REQUEST).await;
+    });
+}
+
+#[test]
+fn an_ended_overlap_keeps_its_fingerprint_if_its_authenticator_has_another_name() {
+    case(async |world| {
+        let mut first = guard(&[KeySource::KeyHeader], users(1), &[]);
+        first.rule.fingerprint = Fingerprint::WithShop;
+        world.serve(first).await;
+        world.store_other_request().await;
+        world.serve(guard(&[KeySource::KeyHeader], users(0), &[])).await;
+
+        world.pass(world.rest_of_overlaps() - MINUTE).await;
+        world.expect_execution(REQUEST).await;
+        world.pass(2 * MINUTE).await;
+        world.expect_replay(REQUEST).await;
+    });
+}
+
+#[test]
+fn callers_of_the_fallback_stay_apart_although_an_old_rule_verifies_them_as_one() {
+    for has_receipts in [false, true] {
+        case(async |world| {
+            let keys = &[KeySource::KeyHeader];
+            world.serve(Guard { has_receipts, ..guard(keys, Scope::Partners, &[]) }).await;
+            world.store_other_request().await;
+            world.serve(Guard { has_receipts, ..guard(keys, users(0), &[Credential::Cart]) }).await;
+
+            let guest = Request { token: None, ..REQUEST };
+            world.expect_other_execution(Request { cart: Some("ben"), ..guest }).await;
+            world.expect_execution(guest).await;
+            world.expect_replay(guest).await;
+
+            // Two verified callers stay apart too.
+            let api_key = Some(ApiKey { owner: "zenith", serial: 0 });
+            world.expect_other_execution(Request { api_key, cart: Some("ben"), ..guest }).await;
+        });
+    }
+}
+
+#[test]
+fn a_guest_passes_the_common_record_of_an_old_rule_by_on_a_route_with_receipts() {
+    for old_key in [KeySource::Content, KeySource::OrderId] {
+        case(async |world| {
+            let fallback = &[Credential::Authorization, Credential::Cart];
+            let with_key = |key| Guard { has_receipts: true, ..guard(&[key], users(0), fallback) };
+            world.serve(with_key(old_key)).await;
+            world.store_other_request().await;
+            world.serve(with_key(KeySource::KeyHeader)).await;
+
+            let token = Token::Machine { issuer: Issuer::North, has_subject: false, serial: 0 };
+            let guest = Request { token: Some(token), ..REQUEST };
+            world.expect_other_execution(Request { key: Some(12), ..guest }).await;
+            world.expect_execution(guest).await;
+            world.expect_replay(guest).await;
+        });
+    }
+}
