@@ -39,7 +39,7 @@ exceptions! {
     RolledBack: "reference/overlaps.md", "A retry must then have the same key and caller under the earlier rule.";
     RolledBackRetention: "reference/overlaps.md", "Retries are then found for the retention of that rule.";
     GatewayBehind: "reference/overlaps.md", "A gateway that still has the earlier policy misses the requests that only the newer one protects.";
-    RollbackUnderWay: "reference/overlaps.md", "Until all gateways have the earlier policy, it misses the new requests that only the newer one protects.";
+    RollbackUnderWay: "reference/overlaps.md", "Until all gateways have the earlier policy, a retry can go to a gateway that does not recognise its first attempt.";
     EmptyStore: "reference/overlaps.md", "If another gateway still serves the earlier policy, the two miss each other's records.";
 
     // A new operation does not run.

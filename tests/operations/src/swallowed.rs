@@ -324,6 +324,10 @@ fn conflict_of_equal_requests(
     let mut old_rules = first.overlaps.iter().chain(&attempt.overlaps);
     let has_other_fingerprint = written_by.rule.fingerprint != read_by.rule.fingerprint
         || old_rules.any(|old| old.rule.fingerprint != read_by.rule.fingerprint);
+    if is_during_rollback(history, first, attempt) {
+        return Some(Exception::RollbackUnderWay);
+    }
+
     let own_file = history.deployments[first.deployment].file;
     let gives_it_up = |later: &Deployment| {
         let guard = later.policy.guard_for(first.request.endpoint);
@@ -337,6 +341,18 @@ fn conflict_of_equal_requests(
         || written_by.is_shadow
         || history.served_since(first).any(gives_it_up);
     (has_other_fingerprint && is_given_up).then_some(Exception::OtherFingerprint)
+}
+
+/// Whether the gateway of `first` had returned to an earlier file, whose fingerprint that of `attempt` no longer compares.
+fn is_during_rollback(history: &History, first: &Attempt, attempt: &Attempt) -> bool {
+    let [writer, reader] = [first, attempt].map(|one| &history.deployments[one.deployment]);
+    let written = history.guard_of(first).map(|guard| guard.rule.fingerprint);
+    let own = history.guard_of(attempt).map(|guard| &guard.rule);
+    let mut compared = own.into_iter().chain(attempt.overlaps.iter().map(|old| &old.rule));
+
+    writer.file < reader.file
+        && reader.began < writer.began
+        && compared.all(|rule| Some(rule.fingerprint) != written)
 }
 
 /// Why two tenants of one user, two shops of one caller, or two guests of one machine, may have a record in common.
