@@ -8,6 +8,7 @@ use oncegate_policy::routes::Overlap;
 
 use super::case::Case;
 use super::verdict::{Loss, OldRule, Reason};
+use crate::history::EarlierRoute;
 use crate::rule::Part;
 
 impl Case<'_, '_> {
@@ -52,6 +53,12 @@ impl Case<'_, '_> {
         // A reload changes neither the namespace nor the secrets. So if they differ from those of a stored policy,
         // the running gateway has been serving with that difference already.
         let has_these_settings = loss == Loss::OtherSettings && self.history.serving().is_some();
-        has_these_settings || self.latest.iter().any(|route| self.has_rules_of(*route))
+        has_these_settings || self.latest.iter().any(|route| self.is_same_as(*route))
+    }
+
+    /// A first `scope_fallback` loses no record, but a policy that adds one is a new policy, and must be judged.
+    fn is_same_as(&self, earlier: EarlierRoute<'_>) -> bool {
+        let adds_fallback = earlier.rules.own.lacks_fallback() && !self.rules.own.lacks_fallback();
+        self.has_rules_of(earlier) && !adds_fallback
     }
 }

@@ -53,3 +53,18 @@ fn a_further_entry_of_tenant_can_go_during_its_transition() {
     check(after_change(&users, 9 * DAY, &tenants, RecordKinds::ANY), &users, &REFUSED);
     check(after_change(&users, DAY, &tenants, RecordKinds::PASSED_BY), &users, &REFUSED);
 }
+
+#[test]
+fn only_the_unchanged_policy_of_a_late_gateway_starts_without_being_judged() {
+    let during_roll_out = || {
+        let mut stored = rule_sets(&[(&[], HOUR), (&[ORDER_KEY, OVERLAP], 0)]);
+        stored[0].0.used = NOW;
+        let (usage, set) = stored.pop().expect("two policies");
+        let kinds = RecordKinds::ANY | RecordKinds::missed_by_overlap(0);
+        let made = RecordsMade { is_complete: true, routes: [("pay".to_owned(), kinds)].into() };
+        stored.push((usage, set.with_records(made)));
+        KeyHistory::of_store(stored)
+    };
+    check(during_roll_out(), &[], &[Accepted(NoOverlap, Reason::IsServing)]);
+    check(during_roll_out(), &[r#"scope_fallback = ["X-Api-Key"]"#], &REFUSED);
+}
