@@ -282,3 +282,21 @@ fn a_guest_passes_the_common_record_of_an_old_rule_by_on_a_route_with_receipts()
         });
     }
 }
+
+#[test]
+fn a_record_that_is_taken_over_keeps_the_retention_of_its_first_attempt() {
+    case(async |world| {
+        let first = Guard { has_receipts: true, ..guard(&[KeySource::Content], ACCOUNT, &[]) };
+        world.serve(first.clone()).await;
+        world.store_other_request().await;
+        let lost = Visit { losses: usize::MAX, ..Visit::default() };
+        let result = world.send_to(0, 0, REQUEST, "attempt".to_owned(), lost).await;
+        world.expect_no_fault(result);
+
+        world.serve(Guard { retention: 10 * MINUTE, ..first }).await;
+        let outcome = world.attempt(REQUEST).await;
+        assert!(matches!(outcome, Outcome::Replayed { by_receipt: true, .. }), "{}", world.log);
+        world.pass(15 * MINUTE).await;
+        world.expect_replay(REQUEST).await;
+    });
+}

@@ -3,6 +3,8 @@
 //! To *take over* is to reserve the record again and resend the request. That is safe only if the first attempt
 //! had a *receipt*, by which the upstream recognises a request that has run, and its handler was known to keep it.
 
+use std::time::Duration;
+
 use oncegate_store::Error;
 
 use super::todays_route::may_resend;
@@ -21,6 +23,8 @@ pub(crate) struct Takeover {
     pub(crate) serial: Option<Serial>,
     /// `false` if its record has gone meanwhile.
     pub(crate) has_record: bool,
+    /// The retention that its first attempt was promised. Zero if the record does not say.
+    pub(crate) retention: Duration,
 }
 
 /// `None` if the record must stay unknown. The record itself must show that it may be sent again, because it may be
@@ -40,7 +44,7 @@ pub(crate) async fn takeover(
     }
     let Some(record) = store.peek(&planned.identity).await? else {
         // It was resolved as not executed, or the store has lost it. Either way the key is free.
-        return Ok(Some(Takeover { serial: None, has_record: false }));
+        return Ok(Some(Takeover { serial: None, has_record: false, retention: Duration::ZERO }));
     };
     // This is the record that the guests of a machine share (see `lookup/guests.rs`). Only the guest who made it
     // may take it over. That guest also has an unknown record of its own, which is taken over first.
@@ -56,5 +60,6 @@ pub(crate) async fn takeover(
         return Ok(None);
     }
     let label = label::of(store, &planned.identity, &record).await?;
-    Ok(Some(Takeover { serial: label.and_then(|label| label.serial), has_record: true }))
+    let retention = label.as_ref().map(|label| label.retention).unwrap_or_default();
+    Ok(Some(Takeover { serial: label.and_then(|label| label.serial), has_record: true, retention }))
 }

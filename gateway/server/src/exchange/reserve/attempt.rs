@@ -140,11 +140,18 @@ pub(crate) async fn reserve_all(
             true => (Action::Answer(verdict), planned.fingerprint),
             false => Box::pin(attempt.resolve_conflict(planned, verdict)).await?,
         };
+        let mut retention = planned.retention;
         if keyed.plan.receipts.is_some()
             && matches!(action, Action::Answer(ReserveVerdict::Unknown { .. }))
             && let Some(verdict) = Box::pin(attempt.take_over(planned, fingerprint)).await?
         {
             action = Action::Answer(verdict);
+            // The route's retention may have been shortened since the first attempt.
+            if planned.role != Role::Old
+                && let Some(takeover) = attempt.takeovers.last()
+            {
+                retention = retention.max(takeover.retention);
+            }
         }
         attempt.has_record_of_user |=
             planned.is_of_user && matches!(action, Action::Answer(ReserveVerdict::Proceed { .. }));
@@ -154,7 +161,7 @@ pub(crate) async fn reserve_all(
                 identity: planned.identity,
                 fingerprint,
                 claim: Claim { owner: attempt.owner_at(&planned.identity), fence },
-                retention: planned.retention,
+                retention,
                 refuse_for: planned.refuse_for,
                 keeps_answer: !planned.access.is_closed(),
                 call_ends: now.after(context.route.upstream_timeout),
