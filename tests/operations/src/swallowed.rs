@@ -339,8 +339,19 @@ fn conflict_of_equal_requests(
     let is_given_up = is_over
         || first.is_unknown() && attempt.overlaps.len() < first.overlaps.len()
         || written_by.is_shadow
+        || is_only_by_ended_overlap(history, first, attempt)
         || history.served_since(first).any(gives_it_up);
     (has_other_fingerprint && is_given_up).then_some(Exception::OtherFingerprint)
+}
+
+/// Whether each record of `first` that `attempt` looks up was made only by an overlap that has ended.
+fn is_only_by_ended_overlap(history: &History, first: &Attempt, attempt: &Attempt) -> bool {
+    let read = history.lookups(attempt);
+    let mut common = history.lookups(first);
+    common.retain(|written| read.iter().any(|read| read.identity == written.identity));
+
+    let has_ended = |written: &Lookup<'_>| written.until.is_some_and(|until| until <= attempt.at);
+    !common.is_empty() && common.iter().all(has_ended)
 }
 
 /// Whether the gateway of `first` had returned to an earlier file, whose fingerprint that of `attempt` no longer compares.
