@@ -9,7 +9,7 @@ use oncegate_policy::routes::record_lifetime;
 
 use super::case::Case;
 use crate::history::EarlierRoute;
-use crate::rule::Rule;
+use crate::rule::{Part, Rule};
 
 impl Case<'_, '_> {
     /// Whether `rule` of the earlier route `from` has served only in shadow mode. That is not so if it may be
@@ -57,11 +57,14 @@ impl Case<'_, '_> {
     }
 
     /// Whether the route `from` may be finding the records of the `enforced` rule through its `rule`. The two rules
-    /// need not be equal, because a route can get a further plugin or a new build without an overlap. So the same
-    /// operation is enough, unless another rule of `from` is the enforced one.
+    /// need not be equal, because a route can get a further plugin or a new build without an overlap. So it is enough
+    /// that `rule` may have come about in that way, unless another rule of `from` is the enforced one.
     fn may_stand_for(&self, from: EarlierRoute<'_>, rule: &Rule, enforced: &Rule) -> bool {
         let has_other_rule =
             || from.rules.all_for(self.request).any(|other| other.repeats(enforced));
-        rule.repeats(enforced) || (rule.operation == enforced.operation && !has_other_rule())
+        let may_continue_it = rule.operation == enforced.operation
+            && !rule.differs_in(enforced, Part::Scope)
+            && rule.key.may_continue(&enforced.key);
+        rule.repeats(enforced) || (may_continue_it && !has_other_rule())
     }
 }

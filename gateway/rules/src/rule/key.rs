@@ -98,6 +98,17 @@ impl Key {
         lines.map(|line| &line.advice)
     }
 
+    /// Whether changes that need no overlap may have led from `earlier` to this list. None of them removes a plugin, or
+    /// replaces a built-in plugin with another one.
+    pub(crate) fn may_continue(&self, earlier: &Self) -> bool {
+        let mut pairs = self.plugins.iter().zip(&earlier.plugins);
+        let is_replaced = pairs.any(|(new, old)| match (&new.component, &old.component) {
+            (Component::Builtin(new), Component::Builtin(old)) => new != old,
+            (Component::File(_), _) | (_, Component::File(_)) => false,
+        });
+        self.plugins.len() >= earlier.plugins.len() && !is_replaced
+    }
+
     /// Whether its plugins are those of `earlier`, followed by further ones.
     pub(crate) fn has_more_plugins_than(&self, earlier: &Self) -> bool {
         let mut pairs = self.plugins.iter().zip(&earlier.plugins);

@@ -44,6 +44,14 @@ fn a_gateway_that_is_late_accepts_what_another_one_enforces() {
 }
 
 #[test]
+fn a_tried_rule_does_not_stand_for_an_enforced_one_that_was_given_up() {
+    for tried in [CONTENT_KEY, r#"scope = "shared""#] {
+        let trying = [SHADOW, tried, r#"overlap = "none""#];
+        check(gateway(&[(&[], DAY)], &trying), &[ORDER_KEY], &[]);
+    }
+}
+
+#[test]
 fn a_late_gateway_does_not_bring_back_a_rule_that_was_only_tried() {
     let mut stored = rule_sets(&[(&[SHADOW, CONTENT_KEY], HOUR), (&[], 0)]);
     stored[0].0.used = NOW;
