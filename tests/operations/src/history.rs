@@ -140,8 +140,13 @@ impl History {
         Self::originals_among(guards, old, &attempt.request)
     }
 
-    /// The same for the other spellings of the request's path, to which an old rule can also apply.
-    pub(crate) fn originals_in_other_spelling(&self, old: &Rule, attempt: &Attempt) -> Vec<&Guard> {
+    /// The same. If there are none, those for another spelling of the request's path, to which an old rule can apply too.
+    pub(crate) fn originals_in_any_spelling(&self, old: &Rule, attempt: &Attempt) -> Vec<&Guard> {
+        let exact = self.originals(old, attempt);
+        if !exact.is_empty() {
+            return exact;
+        }
+
         let endpoint = attempt.request.endpoint;
         let policies = self.policies_until(attempt);
         let guards = policies.flat_map(|policy| policy.guards_for_other_spelling(endpoint));

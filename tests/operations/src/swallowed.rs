@@ -117,7 +117,20 @@ fn finds_record_of_credential(history: &History, first: &Attempt, attempt: &Atte
             && read.iter().any(|read| read.identity == held.identity)
             && is_alive(history, first, held, attempt)
     };
-    read.iter().any(has_optional_scope) && history.lookups_of_credential(first).iter().any(is_found)
+    read.iter().any(has_optional_scope) && marked_as_credential(history, first).iter().any(is_found)
+}
+
+/// The second records of a user's request, and those of old rules whose scope is an entry of the route's fallback.
+fn marked_as_credential<'a>(history: &'a History, attempt: &'a Attempt) -> Vec<Lookup<'a>> {
+    let mut marked = history.lookups_of_credential(attempt);
+    let own = history.guard_of(attempt).map(|guard| &guard.rule);
+    if let Some(own) = own.filter(|own| own.identity_of_credential(&attempt.request).is_some()) {
+        let is_entry = |old: &Lookup<'_>| {
+            own.fallback.iter().any(|entry| old.rule.scope == Scope::Header(*entry))
+        };
+        marked.extend(history.lookups(attempt).into_iter().filter(is_entry));
+    }
+    marked
 }
 
 /// Whether two requests are equal, by each fingerprint that either of their routes has or accepts.
@@ -216,7 +229,8 @@ fn is_alive(history: &History, first: &Attempt, written: &Lookup<'_>, attempt: &
     // A receipt counts for the longest retention of the present rules.
     retentions.extend(history.guard_of(attempt).filter(|_| is_by_receipt).map(|now| now.retention));
     let old_rules = attempt.overlaps.iter().filter(|_| is_by_receipt);
-    let earlier_guards = old_rules.flat_map(|old| history.originals(&old.rule, attempt));
+    let earlier_guards =
+        old_rules.flat_map(|old| history.originals_in_any_spelling(&old.rule, attempt));
     retentions.extend(earlier_guards.map(|earlier| earlier.retention));
     retentions.into_iter().any(|retention| attempt.at <= first.expiry(retention))
 }

@@ -306,10 +306,7 @@ fn excuse_of_old_rule(
     retry: &Attempt,
 ) -> Option<Exception> {
     let old = lookup.rule;
-    let mut originals = history.originals(old, first);
-    if originals.is_empty() {
-        originals = history.originals_in_other_spelling(old, first);
-    }
+    let originals = history.originals_in_any_spelling(old, first);
     let original = originals.iter().map(|original| original.retention).min();
     if expiry(history, first, guard) <= retry.at {
         return Some(Exception::Expired);
@@ -363,7 +360,10 @@ fn excuse_of_deployment(
 
     // An earlier policy knows nothing of the newer rule, and finds a request only by its own.
     let was_recorded = history.lookups(first).iter().any(|other| {
-        Some(&other.identity) == identity.as_ref() && !has_passed_by(history, first, other)
+        let is_freed = first.is_declined() && unverified::is_closed(&other.identity);
+        Some(&other.identity) == identity.as_ref()
+            && !has_passed_by(history, first, other)
+            && !is_freed
     });
     if !was_recorded {
         if is_behind(history, first, later) {
