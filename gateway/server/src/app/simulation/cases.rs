@@ -119,6 +119,18 @@ impl World<'_> {
         assert!(matches!(outcome, Outcome::Replayed { by_receipt: false, .. }), "{}", self.log);
     }
 
+    async fn expect_response_from_receipt(&mut self, request: Request) {
+        let outcome = self.attempt(request).await;
+        assert!(matches!(outcome, Outcome::Replayed { by_receipt: true, .. }), "{}", self.log);
+    }
+
+    /// The request runs, and its outcome stays unknown.
+    async fn lose_responses_to(&mut self, request: Request) {
+        let lost = Visit { losses: usize::MAX, ..Visit::default() };
+        let result = self.send_to(0, 0, request, "attempt".to_owned(), lost).await;
+        self.expect_no_fault(result);
+    }
+
     /// A gateway starts with any policy if its store is empty.
     async fn store_other_request(&mut self) {
         let body = Body { id: 8, ..REQUEST.body };
@@ -289,14 +301,29 @@ fn a_record_that_is_taken_over_keeps_the_retention_of_its_first_attempt() {
         let first = Guard { has_receipts: true, ..guard(&[KeySource::Content], ACCOUNT, &[]) };
         world.serve(first.clone()).await;
         world.store_other_request().await;
-        let lost = Visit { losses: usize::MAX, ..Visit::default() };
-        let result = world.send_to(0, 0, REQUEST, "attempt".to_owned(), lost).await;
-        world.expect_no_fault(result);
+        world.lose_responses_to(REQUEST).await;
 
         world.serve(Guard { retention: 10 * MINUTE, ..first }).await;
-        let outcome = world.attempt(REQUEST).await;
-        assert!(matches!(outcome, Outcome::Replayed { by_receipt: true, .. }), "{}", world.log);
+        world.expect_response_from_receipt(REQUEST).await;
         world.pass(15 * MINUTE).await;
         world.expect_replay(REQUEST).await;
+    });
+}
+
+#[test]
+fn a_retry_takes_over_the_record_of_an_old_rule_whose_scope_is_its_credential() {
+    case(async |world| {
+        let with_receipts = |guard| Guard { has_receipts: true, ..guard };
+        let by_api_key = Scope::Header(Credential::ApiKey);
+        world.serve(with_receipts(guard(&[KeySource::OrderId], by_api_key, &[]))).await;
+        world.store_other_request().await;
+        let of_members = guard(&[KeySource::KeyHeader], Scope::Members, &[Credential::ApiKey]);
+        world.serve(with_receipts(of_members)).await;
+        // The handler must have confirmed a receipt under the new rule.
+        let body = Body { id: 12, ..REQUEST.body };
+        world.expect_other_execution(Request { key: Some(12), body, ..REQUEST }).await;
+
+        world.lose_responses_to(REQUEST).await;
+        world.expect_response_from_receipt(REQUEST).await;
     });
 }

@@ -148,9 +148,10 @@ impl PlannedRecord {
     }
 
     /// Whether a receipt that was sent for this record is also one of this request. Several callers, or several
-    /// of today's keys, may share a record that is held for an earlier release.
+    /// of today's keys, may share a record that is held for an earlier release. The record of a credential has a
+    /// receipt only as that of an old rule.
     pub(crate) fn has_own_receipt(&self) -> bool {
-        self.superseded.is_none()
+        (self.superseded.is_none() || self.is_old_scope)
             && matches!(self.access, Access::Owner | Access::Sender | Access::Name { .. })
     }
 }
