@@ -199,8 +199,10 @@ impl Coverage {
                         && reported.insert((method, new_route))
                     {
                         lost.entry(new_route).or_default().push(method.to_owned());
-                        // The first sample stands for the route's whole pattern.
-                        if sample_index == 0 && new_route.is_some() {
+                        // The first sample stands for the route's whole pattern. If a route in shadow mode gets it,
+                        // one without a guard may still get a part of the pattern.
+                        let handling = after.handling_by(new_route);
+                        if sample_index == 0 && matches!(handling, Handling::Unguarded(_)) {
                             wholly_lost.insert(method);
                         }
                     }
@@ -469,6 +471,7 @@ mod tests {
             ("guard POST /orders", "guard POST /order; open ANY /{*rest}", "POST /orders"),
             ("guard POST /orders", "guard POST /order", "POST /orders"),
             ("guard POST /orders", "shadow POST /orders", "POST /orders"),
+            ("guard POST /{x}", "shadow POST /{x}; open POST /a", "POST /{x}; POST /a"),
             ("guard POST /orders", "guard POST shop.test/orders", "POST /orders"),
             ("guard POST /a", "guard POST /a; open ANY shop.test/{*rest}", "POST shop.test/a"),
             ("guard ANY /a/{id}", "guard POST,PUT /a/{id}", "DELETE,PATCH /a/{id}"),
