@@ -327,3 +327,17 @@ fn a_retry_takes_over_the_record_of_an_old_rule_whose_scope_is_its_credential() 
         world.expect_response_from_receipt(REQUEST).await;
     });
 }
+
+#[test]
+fn the_platforms_record_under_an_old_rule_does_not_count_for_its_accounts() {
+    case(async |world| {
+        world.serve(guard(&[KeySource::KeyHeaderForShop], ACCOUNT, &[])).await;
+        world.store_other_request().await;
+        world.serve(guard(&[KeySource::OrderHeader], ACCOUNT, &[])).await;
+
+        let of_old_client = Request { order_key: None, ..REQUEST };
+        world.expect_other_execution(Request { shop: None, ..REQUEST }).await;
+        world.expect_execution(of_old_client).await;
+        world.expect_replay(of_old_client).await;
+    });
+}

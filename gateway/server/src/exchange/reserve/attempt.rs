@@ -318,10 +318,11 @@ impl<'a> Attempt<'a> {
         if self.has_record_of_user { *planned } else { planned.without_record_of_user() }
     }
 
-    /// The owner token for one record of the plan. That of a superseded record has its own mark.
+    /// The owner token for one record of the plan. A record can have its own mark.
     fn owner_at(&self, identity: &Identity) -> OwnerToken {
         let planned = self.keyed.plan.in_order().find(|planned| planned.identity == *identity);
-        let owner = match planned.and_then(|planned| self.as_reserved(planned).superseded) {
+        let mark = planned.map(|planned| self.keyed.plan.mark_of(&self.as_reserved(planned)));
+        let owner = match mark.filter(|mark| *mark != self.keyed.plan.mark) {
             Some(mark) => marked(self.owner, self.keyed.buffered.context.operation(), &mark),
             None => self.owner,
         };

@@ -487,6 +487,8 @@ fn candidate(
         is_of_all_guests: false,
         is_of_user: output.view.principal.is_some(),
         is_of_account: optional_scope::count_of_parts(context, *rule, output) > 0,
+        has_optional_scope: rule.old.is_some()
+            && optional_scope::is_set(context, rule.plugins, output),
     };
     Ok(Candidate { planned, strategy, key: derivation.key, release })
 }

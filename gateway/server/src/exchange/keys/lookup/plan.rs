@@ -132,6 +132,8 @@ pub(crate) struct PlannedRecord {
     pub(crate) is_of_user: bool,
     /// Whether its scope has a value of `optional_scope`.
     pub(crate) is_of_account: bool,
+    /// Whether an old rule gives it, whose plugin has an `optional_scope`.
+    pub(crate) has_optional_scope: bool,
 }
 
 impl PlannedRecord {
@@ -235,6 +237,18 @@ impl Plan {
             });
         }
         self.receipts.take_if(|receipts| receipts.list.is_empty());
+    }
+
+    /// The suffix for the owner token of one record. That of an old rule with an `optional_scope` must say so, although
+    /// the route's own rule has none. Otherwise it would count for every account.
+    pub(crate) fn mark_of(&self, planned: &PlannedRecord) -> TokenSuffix {
+        match (planned.superseded, self.mark) {
+            (Some(mark), _) | (None, mark @ TokenSuffix::OptionalScope { .. }) => mark,
+            (None, mark) if planned.has_optional_scope => TokenSuffix::OptionalScope {
+                is_narrowed: matches!(mark, TokenSuffix::Narrowed { .. }),
+            },
+            (None, mark) => mark,
+        }
     }
 
     /// What the route's `on_unknown` means for this request.

@@ -281,5 +281,6 @@ fn closed(
         is_of_all_guests: false,
         is_of_user: false,
         is_of_account: false,
+        has_optional_scope: false,
     }
 }
