@@ -12,6 +12,7 @@ pub(crate) mod policy_set;
 pub(crate) mod probe;
 pub(crate) mod profile;
 pub(crate) mod resolve;
+pub(crate) mod route;
 pub(crate) mod scope_fallback;
 pub(crate) mod template;
 pub(crate) mod written;
@@ -28,7 +29,7 @@ pub use self::key_rule::{
 };
 pub use self::outline::RouteOutline;
 pub use self::policy_set::{
-    PolicySet, Route, guarded_after_prefix, guarded_for_other_method, ignored_variables,
+    PolicySet, guarded_after_prefix, guarded_for_other_method, ignored_variables,
     longest_record_lifetime,
 };
 pub use self::probe::{
@@ -37,6 +38,7 @@ pub use self::probe::{
 };
 pub use self::profile::{ProfileFields, ProfileText, Profiled};
 pub use self::resolve::{MatchedRoute, PathRefusal, ResolvedPath};
+pub use self::route::Route;
 pub use self::scope_fallback::ScopeFallback;
 pub use self::template::{Piece, Template};
 pub use self::written::{Section, Written, WrittenTable};

@@ -16,7 +16,7 @@ use crate::definitions::plugin::PluginSpec;
 use crate::definitions::upstream::Upstream;
 use crate::document::FileDocument;
 use crate::process::sections::Secrets;
-use crate::routes::policy_set::Route;
+use crate::routes::route::Route;
 
 mod auth;
 mod contract;

@@ -3,57 +3,19 @@
 //! The answers choose *recipes*, the ready-made policies in `policies/recipes`, and say how to fit them. Each error
 //! is worded to follow the option's name, as in "--api: must not have json twice".
 
-use std::collections::{HashMap, HashSet};
-use std::net::SocketAddr;
+use std::collections::HashSet;
 use std::str::FromStr;
 
 use http::HeaderName;
 use oncegate_config::wording::{listed, unknown};
 
-use super::authenticator::UserCheck;
-use super::operations::Write;
-use super::receipts::ReceiptHandler;
 use super::recipe::{RECIPES, Recipe};
 use crate::definitions::endpoint::{Endpoint, parse_endpoint};
-use crate::definitions::tenant::TenantField;
 use crate::matching::pattern::PathPattern;
 
 /// The senders of webhooks: the styles of `builtin:webhook-id`.
 pub const SENDERS: &[&str] =
     &["standard", "github", "paypal", "shopify", "slack", "square", "stripe"];
-
-/// What the operator has said about the application, and what `oncegate init` has found beside the policy file.
-///
-/// It has no `Debug`, because `replaced` may contain secrets.
-pub struct Setup {
-    /// The application's address.
-    pub upstream: Endpoint,
-    /// The gateway's address, if not the default one.
-    pub listen: Option<SocketAddr>,
-    /// The kinds of API.
-    pub api: Api,
-    /// What identifies the caller of a request. With `None`, each recipe keeps its own scope.
-    pub caller: Option<Caller>,
-    /// How the gateway finds the user behind a credential. With `None`, a key belongs to the credential itself.
-    pub user_check: Option<UserCheck>,
-    /// The claims or fields that name the tenant, beside the usual claims of a JWT.
-    pub tenant: Vec<TenantField>,
-    /// The `style` of the webhooks.
-    pub sender: &'static str,
-    /// The header that clients send in place of `Idempotency-Key`.
-    pub key_header: Option<String>,
-    /// The writing operations of an OpenAPI document. Each gets a route in shadow mode, in place of the
-    /// one route for a JSON API.
-    pub operations: Option<Vec<Write>>,
-    /// The key headers that an OpenAPI document declares, by the name of the operation.
-    pub declared_key_headers: HashMap<String, String>,
-    /// The handlers that keep receipts.
-    pub receipts: Vec<ReceiptHandler>,
-    /// The URL of the store. Without it the policy names none.
-    pub store: Option<String>,
-    /// The text of the file that the policy replaces.
-    pub replaced: Option<String>,
-}
 
 /// The *wide* recipes: those that guard all paths below their base path, by a key that the client sends.
 pub(super) const WIDE: [&str; 5] = ["json", "receipts", "aws", "proxy-retries", "openai"];

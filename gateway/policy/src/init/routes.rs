@@ -8,12 +8,13 @@ use std::collections::HashMap;
 use oncegate_config::format::quoted;
 use toml_edit::{Array, ArrayOfTables, DocumentMut, Item, Table};
 
-use super::answers::{Part, Setup};
+use super::answers::Part;
 use super::authenticator;
 use super::edit::{self, set, set_with_comment};
 use super::operations::{Write, distinct};
 use super::receipts;
 use super::recipe::Recipe;
+use super::setup::Setup;
 use super::{caller, key_header};
 use crate::definitions::endpoint::Endpoint;
 use crate::loading::quick::PRIVATE_NETWORKS;

@@ -19,8 +19,9 @@ use crate::matching::variants::Variants;
 use crate::process::settings::Settings;
 use crate::routes::bypass::Bypasses;
 use crate::routes::outline::RouteOutline;
-use crate::routes::policy_set::{PolicySet, Route, by_operation, files_of, properties_by_name};
+use crate::routes::policy_set::{PolicySet, by_operation, files_of, properties_by_name};
 use crate::routes::resolve::Router;
+use crate::routes::route::Route;
 use crate::routes::written::{Section, Written, WrittenTable};
 use crate::validate::{self, Definitions, settings};
 

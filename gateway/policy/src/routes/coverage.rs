@@ -21,7 +21,8 @@ use crate::matching::variants::{Variants, fixed_segments};
 use crate::routes::bypass::{Bypasses, Rival, share_endpoint};
 use crate::routes::guard::Mode;
 use crate::routes::outline::RouteOutline;
-use crate::routes::policy_set::{PolicySet, Route};
+use crate::routes::policy_set::PolicySet;
+use crate::routes::route::Route;
 use crate::values::method::SAFE_METHODS;
 
 /// The methods that are tried in addition to those that a route lists.

@@ -9,7 +9,8 @@ use crate::definitions::plugin_properties::PluginProperties;
 use crate::responses::settle::Meaning;
 use crate::routes::guard::{Guard, MissingKey, Mode, OnPluginError, OnStoreError};
 use crate::routes::key_rule::Overlap;
-use crate::routes::policy_set::{PolicySet, Route};
+use crate::routes::policy_set::PolicySet;
+use crate::routes::route::Route;
 
 /// Statuses that an upstream may also return after it has executed the operation.
 pub(crate) const FAILURE_AFTER_EXECUTION: [u16; 3] = [500, 502, 504];

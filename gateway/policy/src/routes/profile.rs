@@ -15,7 +15,7 @@ use crate::definitions::credentials::ApiKeys;
 use crate::definitions::plugin::PluginSpec;
 use crate::definitions::upstream::Upstream;
 use crate::routes::guard::Guard;
-use crate::routes::policy_set::Route;
+use crate::routes::route::Route;
 
 /// The names of settings, each with its [`ProfileText`].
 pub struct ProfileFields {

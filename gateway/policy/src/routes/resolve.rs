@@ -19,7 +19,7 @@ use crate::matching::readings;
 use crate::matching::variants::Variants;
 use crate::routes::bypass::Bypasses;
 use crate::routes::guard::Mode;
-use crate::routes::policy_set::Route;
+use crate::routes::route::Route;
 
 /// Finds routes by their position. Its methods must get the same list of routes from which it was built.
 #[derive(Debug)]

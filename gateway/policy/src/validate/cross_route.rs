@@ -11,7 +11,7 @@ use crate::definitions::authenticator::{AuthMethod, Authenticator, JwtKeys};
 use crate::matching::matcher::{Matcher, RouteMatch};
 use crate::matching::route_index::RouteIndex;
 use crate::routes::guard::Guard;
-use crate::routes::policy_set::Route;
+use crate::routes::route::Route;
 
 /// The valid parts of a route, for the checks across routes.
 pub(super) struct CheckedRoute {

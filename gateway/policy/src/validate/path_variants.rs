@@ -11,7 +11,7 @@ use oncegate_config::reader::Report;
 use super::cross_route::CheckedRoute;
 use crate::matching::matcher::Matcher;
 use crate::matching::variants::Variants;
-use crate::routes::policy_set::Route;
+use crate::routes::route::Route;
 
 /// The methods that are tried for a route that lists none.
 const WRITES: &[&str] = &["POST", "PUT", "PATCH", "DELETE"];

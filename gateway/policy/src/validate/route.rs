@@ -15,7 +15,7 @@ use super::overlap;
 use super::references::References;
 use super::verify;
 use crate::document::route::RouteDocument;
-use crate::routes::policy_set::Route;
+use crate::routes::route::Route;
 
 /// The fields that a route may have without a guard.
 const UNGUARDED_KEYS: &[&str] = &[
