@@ -1,5 +1,7 @@
 //! A key is honoured although its caller cannot be verified, and the response goes to no stranger.
 
+use std::time::{Duration, SystemTime};
+
 use oncegate_test_support::issuer::Issuer;
 use oncegate_test_support::policy::{OPERATION, PAYMENTS};
 use oncegate_test_support::upstream::End;
@@ -9,6 +11,8 @@ use oncegate_test_support::{
 };
 use serde_json::{Value, json};
 
+use crate::common::utc;
+
 fn open_route() -> Route {
     Route::guarded(OPERATION, PAYMENTS)
         .scope_header("X-Api-Key")
@@ -17,6 +21,12 @@ fn open_route() -> Route {
 
 fn open_to_guests(upstream: &Upstream) -> Policy {
     Policy::with(upstream).route(open_route())
+}
+
+/// A table for `overlap` with these old settings.
+fn overlap_with(settings: &str) -> String {
+    let until = utc(SystemTime::now() + Duration::from_secs(30 * 86_400));
+    format!("{{ until = {until:?}, {settings} }}")
 }
 
 #[track_caller]
@@ -127,6 +137,27 @@ async fn the_record_of_a_guest_outlasts_a_new_optional_scope() {
     assert_withheld(&world.send(for_ledger(KEY)).await);
     world.pay("later").await.is_fresh(201);
     world.send(for_ledger("later")).await.is_fresh(201);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_old_rule_protects_guests_although_its_route_now_needs_a_caller() {
+    let world = World::start(StoreKind::Embedded, open_to_guests).await;
+    world.pay(KEY).await.is_fresh(201);
+
+    let route = Route::guarded(OPERATION, PAYMENTS)
+        .scope_header("X-Api-Key")
+        .set("key", r#"["order-key"]"#)
+        .set("missing_key", r#""forward""#)
+        .set("overlap", &overlap_with(r#"key = ["client-key"]"#));
+    let in_other_header = r#"{ header = "X-Order-Key" }"#;
+    let policy =
+        Policy::with(&world.upstream).plugin("order-key", "builtin:header-key", in_other_header);
+    world.gateway.reload(policy.route(route)).await;
+
+    assert_withheld(&world.pay(KEY).await);
+    world.pay("another").await.is_fresh(201);
+    assert_withheld(&world.pay("another").await);
+    assert_eq!(world.upstream.runs(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -269,6 +300,33 @@ async fn the_redelivery_of_an_unverified_webhook_gets_only_the_status() {
         let replay = world.send(delivery).await;
         assert_eq!((replay.status, replay.outcome()), (202, Some("replayed")));
         assert_eq!((replay.text().as_str(), replay.header("Location")), ("", None));
+    }
+    assert_eq!(world.upstream.runs(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_old_rule_of_an_unverified_queue_gives_only_the_status() {
+    let with_plugin = |api: &Upstream| {
+        let by_id = r#"{ key = ["header:Message-Id"], fingerprint = ["route"] }"#;
+        Policy::with(api).plugin("message", "builtin:composite", by_id)
+    };
+    let queue = Route::guarded(OPERATION, PAYMENTS)
+        .set("key", r#"["message"]"#)
+        .set("forward_as", r#""Delivery-Key""#);
+    let world = World::start(StoreKind::Embedded, |api| with_plugin(api).route(queue)).await;
+    world.upstream.always(|_| Reply::status(202).body("private"));
+    let message = |id| Request::post(PAYMENTS).header("Message-Id", id);
+    assert_eq!(world.send(message("before")).await.text(), "private");
+
+    let route = open_route()
+        .set("missing_key", r#""forward""#)
+        .set("overlap", &overlap_with(r#"key = ["message"], scope = "shared""#));
+    world.gateway.reload(with_plugin(&world.upstream).route(route)).await;
+    assert_eq!(world.send(message("after")).await.text(), "private");
+
+    for id in ["before", "after"] {
+        let replay = world.send(message(id)).await;
+        assert_eq!((replay.status, replay.text().as_str()), (202, ""));
     }
     assert_eq!(world.upstream.runs(), 2);
 }

@@ -67,6 +67,7 @@ pub(super) struct Candidates {
 struct WithoutCaller {
     found_by: FoundBy,
     has_optional_scope: bool,
+    protected_until: Option<SystemTime>,
 }
 
 /// One identity, and how to use it.
@@ -248,6 +249,8 @@ impl Candidates {
                 let noted = &mut self.without_caller;
                 noted.found_by.add(context.guard(), *rule, output.plugin);
                 noted.has_optional_scope = optional_scope::is_set(context, rule.plugins, output);
+                noted.protected_until =
+                    rule.old.and_then(|old| noted.protected_until.max(Some(old.until)));
                 unverified::without_caller(context, settings, rule_output)
             }
             Some(_) | None => return,
@@ -287,6 +290,7 @@ impl Candidates {
         }
         if new.release == Compat::WITH_MERGED_GUESTS {
             planned.share_among_guests(optional_scope::is_set(context, rule.plugins, output));
+            return self.add_common(new);
         }
         self.add(new);
     }
@@ -303,6 +307,7 @@ impl Candidates {
                 self.primary = Some(closed.planned.identity);
                 self.found_by = self.without_caller.found_by;
                 self.has_optional_scope = self.without_caller.has_optional_scope;
+                self.protected_until = self.without_caller.protected_until;
                 // The upstream may have got another key from the old rule.
                 self.holds_unknown |= closed.planned.role == Role::Old;
             } else if is_of_nobody {
@@ -382,6 +387,23 @@ impl Candidates {
             old.planned.superseded = old.planned.superseded.and(new.planned.superseded);
         }
         old.planned.role = role;
+    }
+
+    /// Adds the common record of a machine's guests. An old rule that does not tell guests apart may have listed it
+    /// already. It is then marked and moved behind the guest's own record, or every guest would get its response.
+    fn add_common(&mut self, mut new: Candidate) {
+        let is_of_old_rule = |old: &Candidate| {
+            old.planned.identity == new.planned.identity
+                && old.planned.role == Role::Old
+                && old.planned.superseded.is_none()
+        };
+        if new.planned.role == Role::Auxiliary
+            && new.strategy == Strategy::Reserve
+            && let Some(at) = self.list.iter().position(is_of_old_rule)
+        {
+            new.planned.fingerprint = self.list.remove(at).planned.fingerprint;
+        }
+        self.add(new);
     }
 
     /// Adds the record that has the user's credential as its caller. If an overlap has already listed that

@@ -81,7 +81,9 @@ fn is_unverified_delivery(
     }
     let (generation, guard) = (&context.generation, context.guard());
     let plugin = generation.policy.properties_of(&rule.plugins[output.plugin]);
+    // The recipes for queues compare only the id. Unlike `forward_as`, that is known for an old rule too.
     let is_delivery = plugin.redelivery.is_some()
+        || output.tracking.fingerprint == [Part::Route]
         || guard.forward_as.as_ref().is_some_and(|name| name == DELIVERY_KEY);
 
     is_delivery
@@ -96,10 +98,12 @@ pub(super) fn without_caller(
     settings: DerivationSettings<'_>,
     rule_output: &RuleOutput<'_>,
 ) -> Vec<ClosedRecord> {
-    let PluginOutput { tracking, view, .. } = &rule_output.output;
+    let RuleOutput { rule, output: PluginOutput { tracking, view, .. }, .. } = rule_output;
     let Some(key) = &chosen_key(settings, rule_output) else { return Vec::new() };
     let Ok(narrowed) = plugin_host::Entries::of(&tracking.scope, view) else { return Vec::new() };
-    if !context.guard().forwards_without_scope() || asks_for_token(view) {
+    // An overlap does not say what its route did without a caller, so it may have made such records.
+    let may_have_record = rule.old.is_some() || context.guard().forwards_without_scope();
+    if !may_have_record || asks_for_token(view) {
         return Vec::new();
     }
 
