@@ -14,9 +14,11 @@ use crate::exchange::execution::stage::Keyed;
 use crate::exchange::keys::lookup::{Access, PlannedRecord};
 use crate::fleet::receipts::operations_of;
 use crate::fleet::resolution::is_unreadable;
-use crate::records::label::{self, Serial};
+use crate::records::label::{self, Label, Serial};
+use crate::records::provenance::Provenance;
 
 /// What a retry inherits from the execution that it continues.
+#[derive(Default)]
 pub(crate) struct Takeover {
     /// The random number that gave that execution a receipt of its own. `None` if only the key's receipt can show
     /// whether it has run.
@@ -25,6 +27,8 @@ pub(crate) struct Takeover {
     pub(crate) has_record: bool,
     /// The retention that its first attempt was promised. Zero if the record does not say.
     pub(crate) retention: Duration,
+    /// For whom its first attempt was written, if its route had old rules then.
+    pub(crate) provenance: Option<Provenance>,
 }
 
 /// `None` if the record must stay unknown. The record itself must show that it may be sent again, because it may be
@@ -44,7 +48,7 @@ pub(crate) async fn takeover(
     }
     let Some(record) = store.peek(&planned.identity).await? else {
         // It was resolved as not executed, or the store has lost it. Either way the key is free.
-        return Ok(Some(Takeover { serial: None, has_record: false, retention: Duration::ZERO }));
+        return Ok(Some(Takeover::default()));
     };
     // This is the record that the guests of a machine share (see `lookup/guests.rs`). Only the guest who made it
     // may take it over. That guest also has an unknown record of its own, which is taken over first.
@@ -59,7 +63,7 @@ pub(crate) async fn takeover(
     if !may_resend(&keyed.buffered, sent_as, record.claim.fence) {
         return Ok(None);
     }
-    let label = label::of(store, &planned.identity, &record).await?;
-    let retention = label.as_ref().map(|label| label.retention).unwrap_or_default();
-    Ok(Some(Takeover { serial: label.and_then(|label| label.serial), has_record: true, retention }))
+    let Label { serial, retention, provenance, .. } =
+        label::of(store, &planned.identity, &record).await?.unwrap_or_default();
+    Ok(Some(Takeover { serial, has_record: true, retention, provenance }))
 }

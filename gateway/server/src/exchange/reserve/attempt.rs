@@ -20,7 +20,7 @@ use oncegate_store::{Certainty, Error, ErrorKind};
 use tokio::time::Instant;
 
 use crate::base::clock;
-use crate::base::owner::{marked, with_receipt};
+use crate::base::owner::{is_superseded, marked, with_receipt};
 use crate::base::problem::{Problem, Unproven};
 use crate::exchange::execution::labelling::label_of;
 use crate::exchange::execution::permit::{ClaimedRecord, Reservation, Reserved, release_later};
@@ -458,11 +458,12 @@ impl<'a> Attempt<'a> {
         let mut action = if needs_record {
             let label = self.label_at(planned, &record).await;
             let label = label.map_err(|error| failed("label", error))?;
-            let written_for = old_rules::written_for(context, plan, label.as_ref());
-            if conflict::is_left_over(planned, &record, label.as_ref(), clock::now()) {
+            let label = label.as_ref();
+            let written_for = old_rules::written_for(context, plan, label);
+            if conflict::is_left_over(planned, &record, label, clock::now()) {
                 Action::Replace(Evidence::OperatorForgets)
             } else {
-                conflict::judge(plan, planned, verdict, &record, written_for, clock::now())
+                conflict::judge(plan, planned, verdict, &record, label, written_for, clock::now())
             }
         } else {
             Action::Answer(verdict)
@@ -504,7 +505,9 @@ impl<'a> Attempt<'a> {
         let store = &self.keyed.buffered.context.gateway.store;
         let is_completed = matches!(record.state, State::Completed { .. });
         let is_of_subject = planned.access == Access::Closed(Unproven::OtherToken);
-        if !is_completed && !is_of_subject && self.keyed.plan.readings.is_none() {
+        let plan = &self.keyed.plan;
+        let may_be_of_account = plan.has_optional_scope() && is_superseded(&record.claim.owner);
+        if !is_completed && !is_of_subject && !may_be_of_account && plan.readings.is_none() {
             return Ok(None);
         }
         let found = label::of(store, identity, record).await?;
@@ -537,6 +540,10 @@ impl<'a> Attempt<'a> {
         // change once another record has it.
         self.is_resendable |=
             takeover.has_record && self.to_release.iter().all(|(other, _)| *other == identity);
+        // The execution is still that of the first attempt. Any retry that its writer would recognise must find it.
+        if takeover.has_record && self.takeovers.is_empty() {
+            self.label.provenance = takeover.provenance;
+        }
         let serial = std::mem::replace(&mut self.label.serial, takeover.serial);
         let on_unknown = std::mem::replace(&mut self.on_unknown, OnUnknown::Retry);
         let verdict = self.send(planned, fingerprint).await;

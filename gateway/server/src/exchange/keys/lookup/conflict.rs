@@ -44,7 +44,8 @@ pub(crate) enum Action {
 pub(crate) fn needs_record(plan: &Plan, planned: &PlannedRecord, verdict: &ReserveVerdict) -> bool {
     let is_granted = matches!(verdict, ReserveVerdict::Proceed { .. });
     let may_replace = plan.replaces_unsettled && *verdict == ReserveVerdict::Mismatch;
-    let may_be_of_account = may_be_held(plan, planned) && *verdict != ReserveVerdict::Mismatch;
+    let may_be_of_account =
+        may_be_held(plan, planned, None) && *verdict != ReserveVerdict::Mismatch;
     !is_granted
         && (!matches!(planned.access, Access::Owner | Access::Sender)
             || may_replace
@@ -55,12 +56,13 @@ pub(crate) fn needs_record(plan: &Plan, planned: &PlannedRecord, verdict: &Reser
 
 /// Decides what to do after the store refused the reservation with `verdict`. `record` was read from the store at
 /// about `now`. Suffixes of its owner token tell which other records its creator has: see `base/owner.rs`.
-/// `written_for` is what its label says.
+/// `written_for` is what its `label` says about the rules of its writer.
 pub(crate) fn judge(
     plan: &Plan,
     planned: &PlannedRecord,
     verdict: ReserveVerdict,
     record: &Record,
+    label: Option<&Label>,
     written_for: WrittenFor,
     now: Timestamp,
 ) -> Action {
@@ -103,7 +105,7 @@ pub(crate) fn judge(
     }
     // A request of some account or tenant made this record, so its response is not this caller's. The
     // record of a user's credential has the same mark, so only its label can show that it is this request's.
-    if may_be_held(plan, planned)
+    if may_be_held(plan, planned, label)
         && owner::is_superseded(&record.claim.owner)
         && !written_for.is_retry(planned)
     {
@@ -179,10 +181,11 @@ pub(crate) fn may_probe(
 /// Whether an account or a tenant may be holding this record for gateways with an earlier policy. An account holds
 /// only a record without an account, and a tenant only one of a user. See [`super::optional_scope`] and
 /// [`super::tenants`].
-fn may_be_held(plan: &Plan, planned: &PlannedRecord) -> bool {
-    let has_optional_scope = matches!(plan.mark, TokenSuffix::OptionalScope { .. });
+fn may_be_held(plan: &Plan, planned: &PlannedRecord, label: Option<&Label>) -> bool {
+    // The caller in a label includes the account, but not the tenant.
+    let is_without_account = label.is_some_and(|label| label.caller == planned.scope);
     (plan.may_be_held_by_tenant && planned.is_of_user)
-        || (has_optional_scope && !planned.is_of_account)
+        || (plan.has_optional_scope() && !planned.is_of_account && !is_without_account)
 }
 
 /// Whether the record has this request's scope, and not another one that 0.2.0 treats as the same.

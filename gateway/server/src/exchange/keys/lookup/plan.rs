@@ -276,6 +276,11 @@ impl Plan {
         self.primary.role == Role::Own || self.after.iter().any(is_own_fallback)
     }
 
+    /// Whether the plugin that has found the key has an `optional_scope`.
+    pub(crate) fn has_optional_scope(&self) -> bool {
+        matches!(self.mark, TokenSuffix::OptionalScope { .. })
+    }
+
     /// Whether the request is protected by its key alone.
     pub(crate) fn has_no_caller(&self) -> bool {
         self.primary.access == Access::Closed(Unproven::NoCaller)

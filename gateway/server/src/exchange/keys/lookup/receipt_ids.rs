@@ -20,6 +20,9 @@ use crate::exchange::keys::identity::{
 use crate::exchange::request::context::Context;
 use crate::rules::generation::FormerSecret;
 
+/// A receipt's id is computed as in 0.6.0, because upstreams keep the receipts of every release.
+const RELEASE_OF_IDS: Compat = Compat::WITH_MERGED_GUESTS;
+
 impl Receipts {
     /// For a request with one plugin output. `planned` is its record, if it has only one.
     pub(super) fn of_one(
@@ -55,7 +58,7 @@ impl Receipts {
         for RuleOutput { rule, output, source } in outputs {
             let only_with = match source {
                 Source::Plugins | Source::OwnFallback => Vec::new(),
-                Source::Alternative => identities(context, *rule, output),
+                Source::Alternative => identities(context, *rule, output, RELEASE_OF_IDS),
                 Source::Misfiled
                 | Source::HeldWithoutOptionalScope
                 | Source::Frozen
@@ -70,7 +73,7 @@ impl Receipts {
             if let Some(mut receipt) = receipt(context, *rule, output) {
                 // Another user may hold this record, and then has its receipt too.
                 if *source == Source::OwnFallback {
-                    receipt.old_records = identities(context, *rule, output);
+                    receipt.old_records = records_with_receipt(context, *rule, output);
                 }
                 receipts.list.push(Receipt { only_with, content_retention, ..receipt });
             }
@@ -106,12 +109,12 @@ impl Receipts {
 }
 
 fn receipt(context: &Context, rule: KeyRule<'_>, output: &PluginOutput) -> Option<Receipt> {
-    let id = identity(context, rule, output, None)?;
+    let id = identity(context, rule, output, None, RELEASE_OF_IDS)?;
     let parts = compared_parts(rule.fingerprint, output, context.guard().max_body, Compat::Current);
     let digest = fingerprint_of(&parts.ok()?, None, LargeValues::Shortened).digest;
     let content_retention = retention_if_by_content(context, rule, output);
     let is_old = rule.old.is_some() || output.has_earlier_tenant;
-    let old_records = if is_old { identities(context, rule, output) } else { Vec::new() };
+    let old_records = if is_old { records_with_receipt(context, rule, output) } else { Vec::new() };
     Some(Receipt { id, digest, content_retention, only_with: Vec::new(), old_records })
 }
 
@@ -124,12 +127,28 @@ fn retention_if_by_content(
     output.is_by_content(&context.generation.policy, rule).then(retention)
 }
 
-/// The identities of an output's records, under each secret.
-fn identities(context: &Context, rule: KeyRule<'_>, output: &PluginOutput) -> Vec<Identity> {
+/// The records whose holder sends the output's receipt. The guests of a machine share the receipt of an id, so that
+/// goes with their common record. With a key from the content, each guest's execution has a receipt of its own.
+fn records_with_receipt(
+    context: &Context,
+    rule: KeyRule<'_>,
+    output: &PluginOutput,
+) -> Vec<Identity> {
+    let is_by_content = output.is_by_content(&context.generation.policy, rule);
+    identities(context, rule, output, if is_by_content { Compat::Current } else { RELEASE_OF_IDS })
+}
+
+/// The identities that `release` gives an output, under each secret.
+fn identities(
+    context: &Context,
+    rule: KeyRule<'_>,
+    output: &PluginOutput,
+    release: Compat,
+) -> Vec<Identity> {
     let former =
         context.generation.former_secret.iter().map(|FormerSecret(secret)| secret.as_deref());
     let secrets = former.chain([context.generation.fingerprint_secret.as_deref()]);
-    secrets.filter_map(|secret| identity(context, rule, output, secret)).collect()
+    secrets.filter_map(|secret| identity(context, rule, output, secret, release)).collect()
 }
 
 fn identity(
@@ -137,11 +156,10 @@ fn identity(
     rule: KeyRule<'_>,
     output: &PluginOutput,
     secret: Option<&[u8]>,
+    release: Compat,
 ) -> Option<Identity> {
     let namespace = &context.gateway.namespace;
     let policy = &context.generation.policy;
     let settings = DerivationSettings { namespace, policy, secret };
-    // Compute the id as 0.6.0 does. Upstreams have the receipts of earlier releases, and after a rollback those
-    // are sent again.
-    Some(derivation_of(settings, rule, output, Compat::WITH_MERGED_GUESTS).ok()?.identity)
+    Some(derivation_of(settings, rule, output, release).ok()?.identity)
 }
