@@ -69,8 +69,16 @@ impl RequestFilter {
 
     /// The patterns on which [`Self::contains`] depends.
     pub fn patterns(&self) -> impl Iterator<Item = RequestPattern> {
-        let by_path = |path| RouteMatch { host: None, methods: Vec::new(), path }.into();
-        let others = self.matching.iter().chain(&self.except).cloned();
-        self.path.clone().map(by_path).into_iter().chain(others)
+        let mut patterns = Vec::new();
+        if let Some(path) = &self.path {
+            let matcher = RouteMatch { host: None, methods: Vec::new(), path: path.clone() };
+            patterns.push(matcher.clone().into());
+            // `path` admits its other spellings too, unless `matching` requires this one.
+            if self.matching.as_ref().is_none_or(|it| it.has_variants || it.matcher.path != *path) {
+                patterns.push(RequestPattern { matcher, has_variants: true });
+            }
+        }
+        patterns.extend(self.matching.iter().chain(&self.except).cloned());
+        patterns.into_iter()
     }
 }

@@ -129,8 +129,8 @@ impl Samples {
         &self.regions[sample.region].matcher
     }
 
-    /// Builds filters that together let the `wanted` samples pass, and no others except variants. Usually that is
-    /// one filter. `wanted` has positions in `list`.
+    /// Builds filters that together let the `wanted` samples pass, and no others except variants with the same
+    /// host and method. Usually that is one filter. `wanted` has positions in `list`.
     ///
     /// The samples do not have every spelling of a path, so they cannot show that none of a pattern's variants is
     /// wanted. `foreign` has the patterns for which the caller knows this. Only their variants are excluded.
@@ -152,11 +152,14 @@ impl Samples {
             .iter()
             .filter(|pattern| !uncovered.iter().any(|sample| sample.matches(pattern)))
             .collect();
-        let unwanted: Vec<&Sample> = (others.clone().map(|(_, sample)| sample))
-            .filter(|sample| {
-                !sample.is_variant || foreign.iter().any(|pattern| sample.matches(pattern))
-            })
-            .collect();
+        let wanted_places: HashSet<_> = uncovered.iter().map(|it| (&it.host, &it.method)).collect();
+        let may_pass = |sample: &Sample| {
+            sample.is_variant
+                && wanted_places.contains(&(&sample.host, &sample.method))
+                && !foreign.iter().any(|pattern| sample.matches(pattern))
+        };
+        let unwanted: Vec<&Sample> =
+            others.clone().map(|(_, sample)| sample).filter(|sample| !may_pass(sample)).collect();
         let is_enough = |filter: &&RequestFilter| {
             uncovered.iter().all(|sample| sample.is_in(filter))
                 && !unwanted.iter().any(|sample| sample.is_in(filter))
@@ -397,6 +400,19 @@ mod tests {
         let passes = |method, path| filters.iter().any(|filter| filter.contains("", method, path));
         assert!(passes("POST", "/Pay"), "{filters:?}");
         assert!(!passes("PUT", "/pay") && !passes("POST", "/other"), "{filters:?}");
+    }
+
+    #[test]
+    fn a_route_that_takes_over_only_variants_gets_their_rule_for_no_other_host() {
+        let with_variants = |text| RequestPattern { matcher: matcher(text), has_variants: true };
+        let [old, other] = ["POST h/pay", "POST /pay"].map(with_variants);
+        let route = matcher("POST /{*r}").into();
+        let samples = Samples::of(&route, &[old.clone(), other], |sample| sample.path != "/pay");
+
+        let wanted = (0..samples.list.len()).filter(|at| samples.list[*at].matches(&old));
+        let filters = samples.describe(&wanted.collect(), &[], Some(&old.matcher.path), false);
+        let passes = |host| filters.iter().any(|filter| filter.contains(host, "POST", "/Pay"));
+        assert!(passes("h") && !passes("g"), "{filters:?}");
     }
 
     #[test]

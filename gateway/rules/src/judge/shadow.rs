@@ -30,7 +30,7 @@ impl Case<'_, '_> {
         for route in self.before.routes.iter().copied() {
             if !route.rules.is_shadow
                 && self.now < self.end_of_records(route)
-                && !self.is_judged_apart_from(route, from)
+                && !is_independent_of(route, from)
             {
                 let overlaps = route.rules.overlaps_for(self.request);
                 let in_use = overlaps.filter(|overlap| self.use_of(route, overlap).is_some());
@@ -48,14 +48,6 @@ impl Case<'_, '_> {
             && !enforced_rules.iter().any(|enforced| self.may_stand_for(from, rule, enforced))
     }
 
-    /// Whether the records of the `enforced` route do not depend on the route `from`. That is so if the new route
-    /// replaces it too, or if it came after `from`, as when a late gateway is still in shadow mode.
-    fn is_judged_apart_from(&self, enforced: EarlierRoute<'_>, from: EarlierRoute<'_>) -> bool {
-        let usages = enforced.policy.usage.as_ref().zip(from.policy.usage.as_ref());
-        self.latest.iter().any(|route| route.position == enforced.position)
-            || usages.is_some_and(|(enforced, from)| enforced.succeeds(from))
-    }
-
     /// Whether the route `from` may be finding the records of the `enforced` rule through its `rule`. The two rules
     /// need not be equal, because a route can get a further plugin or a new build without an overlap. So it is enough
     /// that `rule` may have come about in that way, unless another rule of `from` is the enforced one.
@@ -67,4 +59,14 @@ impl Case<'_, '_> {
             && rule.key.may_continue(&enforced.key);
         rule.repeats(enforced) || (may_continue_it && !has_other_rule())
     }
+}
+
+/// Whether the records of the `enforced` route do not depend on the route `from`. That is so if it is serving, or if it
+/// came after `from`, as when a late gateway is still in shadow mode.
+///
+/// It does not matter whether a stored policy is still in force. That can end between `oncegate overlap` and the reload,
+/// which would then refuse what the command has written.
+fn is_independent_of(enforced: EarlierRoute<'_>, from: EarlierRoute<'_>) -> bool {
+    let Some(usage) = &enforced.policy.usage else { return true };
+    from.policy.usage.as_ref().is_some_and(|earlier| usage.succeeds(earlier))
 }

@@ -70,7 +70,8 @@ fn each_request_of_an_overlap_keeps_the_retention_that_its_rule_had_for_it() {
     with_verdict(file(&[ALL_PATHS, overlaps]), &after, |verdict| {
         for old in verdict.old_rules.iter().filter(|old| old.rule.key.may_derive()) {
             for request in old.requests.iter().map(|at| &verdict.samples.list()[*at]) {
-                let expected = days(if request.path == "/pay" { 3 } else { 1 });
+                let is_pay = request.path.trim_end_matches('/').eq_ignore_ascii_case("/pay");
+                let expected = days(if is_pay { 3 } else { 1 });
                 assert_eq!(old.rule.retention.map(|times| times.usual), Some(expected));
             }
         }

@@ -62,6 +62,15 @@ fn a_late_gateway_does_not_bring_back_a_rule_that_was_only_tried() {
 }
 
 #[test]
+fn a_rule_in_shadow_mode_is_needed_also_while_its_enforced_predecessor_is_in_force() {
+    let mut stored = rule_sets(&[(&[], HOUR), (&[SHADOW], 0)]);
+    (stored[0].0.used, stored[1].0.since) = (NOW, NOW - 10);
+    with_verdict(KeyHistory::of_store(stored), &policy(&[ORDER_KEY]), |verdict| {
+        assert!(verdict.old_rules.iter().any(|old| old.from.rules.is_shadow));
+    });
+}
+
+#[test]
 fn a_gateway_needs_a_history_that_covers_the_lifetime_of_records() {
     let without_store =
         KeyHistory::of_gateway(policy(&[SHADOW]).policy(), None, RecordsMade::default(), |_| false);
