@@ -171,6 +171,22 @@ async fn tools_that_have_no_keys_do_not_count_beside_one_that_has() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn writes_that_their_key_alone_protects_do_not_hide_a_mistyped_scope() {
+    let route = Route::guarded(OPERATION, PAYMENTS)
+        .set("key", r#"["client-key", "content"]"#)
+        .scope_header("Authoization")
+        .set("missing_scope", r#""forward""#);
+    let policy = |api: &Upstream| Policy::with(api).fingerprint("content", &["body"]).route(route);
+    let world = World::start(StoreKind::Embedded, policy).await;
+
+    for number in 0..WRITES_MIN {
+        world.send(payment(number.to_string())).await.is_fresh(201);
+        world.send(Request::post(PAYMENTS).json("{}")).await;
+    }
+    assert_eq!(route_warnings(&world.gateway).await, ["create-payment no-caller"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_cause_is_named() {
     let policy = |upstream: &Upstream| {
         let by_account =

@@ -19,6 +19,9 @@ pub(crate) async fn derive(buffered: Buffered) -> Result<Box<Keyed>, Exit> {
                 check_derived_key(&buffered.parts).map_err(|problem| context.problem(&problem))?;
             }
             context.telemetry.set_identity(plan.primary.identity);
+            if plan.has_no_caller() {
+                context.telemetry.set_protected_without_caller();
+            }
             if let Some(capture) = &buffered.capture {
                 capture.set_key(&plan.key);
             }

@@ -14,7 +14,7 @@ use crate::base::outcome::Outcome;
 use crate::exchange::gateway::Gateway;
 use crate::telemetry::access_log::LoggedRequest;
 use crate::telemetry::decision::Decision;
-use crate::telemetry::metrics::NO_OPERATION;
+use crate::telemetry::metrics::{Miss, NO_OPERATION};
 use crate::telemetry::protection_watch::miss_for;
 use crate::telemetry::traces::Trace;
 
@@ -142,10 +142,13 @@ impl CompletionGuard {
         if let Some(fence) = decision.fence {
             gateway.clock_watch.observe(fence, decision.at, decision.took);
         }
-        // A request has an identity once its key and caller were found, so the route has protected this write.
+        // A request has an identity once its key was found, so the route has protected this write.
         // `end_run` then resets the count of consecutive missed writes.
         if let Some(metrics) = telemetry.metrics().filter(|_| decision.identity.is_some()) {
-            metrics.missed.end_run();
+            // A write without a caller does not show that the route can find callers, as with a mistyped header.
+            if !(telemetry.is_protected_without_caller() && metrics.missed.has(Miss::NoCaller)) {
+                metrics.missed.end_run();
+            }
         } else if decision.outcome == Outcome::Invalid
             && let Some((reason, guard)) = decision.reason.zip(route.guard.as_ref())
             && let Some(why) = miss_for(reason, &decision.attributes, guard)

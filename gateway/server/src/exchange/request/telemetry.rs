@@ -21,6 +21,7 @@ pub(crate) struct Telemetry {
     found: OnceLock<(Arc<Route>, Arc<OperationMetrics>)>,
     endpoint: OnceLock<Endpoint>,
     identity: OnceLock<Identity>,
+    is_protected_without_caller: AtomicBool,
     key_without_caller: OnceLock<String>,
     attributes: OnceLock<Vec<(String, String)>>,
     /// 0 until the request is sent upstream.
@@ -39,6 +40,7 @@ impl Telemetry {
             found: OnceLock::new(),
             endpoint: OnceLock::new(),
             identity: OnceLock::new(),
+            is_protected_without_caller: AtomicBool::new(false),
             key_without_caller: OnceLock::new(),
             attributes: OnceLock::new(),
             fence: AtomicU64::new(0),
@@ -92,6 +94,15 @@ impl Telemetry {
 
     pub(crate) fn identity(&self) -> Option<Identity> {
         self.identity.get().copied()
+    }
+
+    /// Notes that the request is protected by its key alone.
+    pub(crate) fn set_protected_without_caller(&self) {
+        self.is_protected_without_caller.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_protected_without_caller(&self) -> bool {
+        self.is_protected_without_caller.load(Ordering::Relaxed)
     }
 
     /// Keeps the key of a request that gets no identity, to recognise its retry. It is never shown.

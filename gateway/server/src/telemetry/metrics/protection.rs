@@ -72,6 +72,11 @@ impl MissedWrites {
         self.run.fetch_add(1, Relaxed);
     }
 
+    /// Whether the current run has a write with this cause.
+    pub(crate) fn has(&self, why: Miss) -> bool {
+        self.by_cause[why as usize].load(Relaxed) > 0
+    }
+
     /// A write was protected. If nothing was missed before it, this only reads.
     pub(crate) fn end_run(&self) {
         if self.run.load(Relaxed) > 0 {
