@@ -349,10 +349,13 @@ fn conflict_of_equal_requests(
     };
     // An overlap keeps the old fingerprint for as long as the route's records can live, and a receipt lives longer.
     let is_over = first.at + written_by.retention.min(read_by.retention) <= attempt.at;
+    let has_other_key =
+        |written: &Lookup<'_>| written.rule.key(&attempt.request) != Some(written.identity.key);
     // An unknown outcome outlives the overlap, and refuses the request with either fingerprint.
     let is_given_up = is_over
         || first.is_unknown() && attempt.overlaps.len() < first.overlaps.len()
         || written_by.is_shadow
+        || history.lookups(first).iter().any(has_other_key)
         || is_only_by_ended_overlap(history, first, attempt)
         || history.served_since(first).any(gives_it_up);
     (has_other_fingerprint && is_given_up).then_some(Exception::OtherFingerprint)

@@ -190,7 +190,10 @@ fn excuse_of_removal(
 /// Whether `later` has the routes of the policy that was the last before it not to enforce this endpoint.
 fn undoes_new_guard(history: &History, later: &Deployment, endpoint: Endpoint) -> bool {
     let is_before_guard = |earlier: &&Deployment| {
+        // A policy without any guard may be that of another service.
+        let has_guard = earlier.policy.routes.iter().any(|route| route.guard.is_some());
         earlier.began < later.began
+            && (has_guard || earlier.policy.has_routes_of(&later.policy))
             && earlier.policy.guard_for(endpoint).is_none_or(|guard| guard.is_shadow)
     };
     let end_of =
@@ -360,10 +363,7 @@ fn excuse_of_deployment(
 
     // An earlier policy knows nothing of the newer rule, and finds a request only by its own.
     let was_recorded = history.lookups(first).iter().any(|other| {
-        let is_freed = first.is_declined() && unverified::is_closed(&other.identity);
-        Some(&other.identity) == identity.as_ref()
-            && !has_passed_by(history, first, other)
-            && !is_freed
+        Some(&other.identity) == identity.as_ref() && !has_passed_by(history, first, other)
     });
     if !was_recorded {
         if is_behind(history, first, later) {
@@ -371,6 +371,9 @@ fn excuse_of_deployment(
         }
         return was_rolled_back_before(history, first, later)
             .then_some(Exception::RollbackUnderWay);
+    }
+    if first.is_declined() && identity.as_ref().is_some_and(unverified::is_closed) {
+        return Some(Exception::Declined);
     }
     if identity != guard.rule.identity(&retry.request) {
         return Some(Exception::RolledBack);

@@ -34,6 +34,11 @@ const REQUEST: Request = Request {
     body: Body { id: 4, amount: 5, sent_at: 0 },
 };
 const REVOKED: Request = Request { is_revoked: true, ..REQUEST };
+/// A machine sends it for a guest.
+const GUEST: Request = Request {
+    token: Some(Token::Machine { issuer: Issuer::North, has_subject: false, serial: 0 }),
+    ..REQUEST
+};
 const ACCOUNT: Scope = Scope::Header(Credential::Account);
 
 fn users(claims: usize) -> Scope {
@@ -172,6 +177,26 @@ fn every_spelling_of_a_path_keeps_its_records_when_it_returns_to_its_first_route
 }
 
 #[test]
+fn every_spelling_of_a_path_keeps_the_fingerprint_that_an_overlap_has_given_it() {
+    case(async |world| {
+        let mut guard = guard(&[KeySource::KeyHeader], ACCOUNT, &[]);
+        world.serve(guard.clone()).await;
+        world.store_other_request().await;
+        guard.rule.fingerprint = Fingerprint::WithShop;
+        world.serve(guard.clone()).await;
+        world.file.routes[0].overlaps[0]["path"] = "/pay".into();
+        world.serve_routes(vec![route("/{*rest}", Some(guard.clone()))]).await;
+
+        let request =
+            Request { endpoint: Endpoint { path: "/Pay", ..REQUEST.endpoint }, ..REQUEST };
+        world.expect_execution(request).await;
+        guard.rule.operation = "other".to_owned();
+        world.serve_routes(vec![route("/{*rest}", Some(guard))]).await;
+        world.expect_replay(request).await;
+    });
+}
+
+#[test]
 fn a_record_of_two_old_rules_has_the_longer_retention() {
     case(async |world| {
         let short = |keys, scope| Guard { retention: 10 * MINUTE, ..guard(keys, scope, &[]) };
@@ -286,11 +311,9 @@ fn a_guest_passes_the_common_record_of_an_old_rule_by_on_a_route_with_receipts()
             world.store_other_request().await;
             world.serve(with_key(KeySource::KeyHeader)).await;
 
-            let token = Token::Machine { issuer: Issuer::North, has_subject: false, serial: 0 };
-            let guest = Request { token: Some(token), ..REQUEST };
-            world.expect_other_execution(Request { key: Some(12), ..guest }).await;
-            world.expect_execution(guest).await;
-            world.expect_replay(guest).await;
+            world.expect_other_execution(Request { key: Some(12), ..GUEST }).await;
+            world.expect_execution(GUEST).await;
+            world.expect_replay(GUEST).await;
         });
     }
 }
@@ -339,5 +362,73 @@ fn the_platforms_record_under_an_old_rule_does_not_count_for_its_accounts() {
         world.expect_other_execution(Request { shop: None, ..REQUEST }).await;
         world.expect_execution(of_old_client).await;
         world.expect_replay(of_old_client).await;
+    });
+}
+
+#[test]
+fn a_guest_is_sent_again_with_its_receipt_if_only_an_old_rule_finds_its_key() {
+    case(async |world| {
+        let with_key =
+            |key| Guard { has_receipts: true, ..guard(&[key], users(0), &[Credential::Cart]) };
+        world.serve(with_key(KeySource::Content)).await;
+        world.store_other_request().await;
+        world.serve(with_key(KeySource::KeyHeader)).await;
+        // The handler must have confirmed a receipt under the new rule.
+        let body = Body { id: 12, ..REQUEST.body };
+        world.expect_other_execution(Request { key: Some(12), body, ..REQUEST }).await;
+
+        let of_old_client = Request { key: None, ..GUEST };
+        world.lose_responses_to(of_old_client).await;
+        world.expect_response_from_receipt(of_old_client).await;
+    });
+}
+
+#[test]
+fn a_record_that_is_taken_over_still_counts_for_every_retry_of_its_first_attempt() {
+    case(async |world| {
+        let with_scope = |scope, fallback| Guard {
+            has_receipts: true,
+            ..guard(&[KeySource::KeyHeader], scope, fallback)
+        };
+        world.serve(with_scope(users(0), &[])).await;
+        world.store_other_request().await;
+        world.lose_responses_to(REQUEST).await;
+
+        world.serve(with_scope(Scope::Header(Credential::ApiKey), &[])).await;
+        world.expect_response_from_receipt(REQUEST).await;
+        let rotated = Some(ApiKey { owner: "acme", serial: 1 });
+        world.expect_replay(Request { api_key: rotated, ..REQUEST }).await;
+    });
+}
+
+#[test]
+fn guests_are_apart_as_soon_as_the_fallback_lists_their_cookie() {
+    case(async |world| {
+        let with_fallback = |fallback| guard(&[KeySource::KeyHeader], users(0), fallback);
+        world.serve(with_fallback(&[Credential::Authorization])).await;
+        world.store_other_request().await;
+        world.serve(with_fallback(&[Credential::Authorization, Credential::Cart])).await;
+
+        world.expect_other_execution(Request { cart: Some("ben"), ..GUEST }).await;
+        world.expect_execution(GUEST).await;
+        world.expect_replay(GUEST).await;
+    });
+}
+
+#[test]
+fn the_record_of_a_tenant_is_not_mistaken_for_that_of_an_account_after_a_rollback() {
+    case(async |world| {
+        let with_claims = |claims| guard(&[KeySource::KeyHeaderForShop], users(claims), &[]);
+        world.serve(with_claims(0)).await;
+        world.store_other_request().await;
+        world.serve(with_claims(1)).await;
+
+        let tenant = [Some("acme"), None];
+        let token = Token::User { issuer: Issuer::North, name: "ana", tenant, serial: 0 };
+        let request = Request { token: Some(token), shop: None, ..REQUEST };
+        world.expect_execution(request).await;
+        world.serve(with_claims(0)).await;
+        assert!(world.file.routes[0].overlaps.is_empty(), "{}", world.log);
+        world.expect_replay(request).await;
     });
 }
