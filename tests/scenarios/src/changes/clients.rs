@@ -158,6 +158,21 @@ impl Write {
         self.headers.iter().any(|(role, ..)| *role == Role::Key) && self.headers == other.headers
     }
 
+    pub(super) fn has_callers_of(&self, other: &Self) -> bool {
+        self.headers_for(Role::Caller).eq(other.headers_for(Role::Caller))
+    }
+
+    /// Whether both have the same endpoint and body, and a key in common.
+    pub(super) fn repeats(&self, other: &Self) -> bool {
+        self.endpoint.is_at(&other.endpoint)
+            && (&self.id, self.text) == (&other.id, other.text)
+            && self.headers_for(Role::Key).any(|key| other.headers.contains(key))
+    }
+
+    fn headers_for(&self, role: Role) -> impl Iterator<Item = &(Role, String, String)> {
+        self.headers.iter().filter(move |header| header.0 == role)
+    }
+
     pub(super) fn without_headers(endpoint: Endpoint) -> Self {
         Self { endpoint, headers: Vec::new(), id: uuid(), text: "first" }
     }

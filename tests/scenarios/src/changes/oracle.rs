@@ -105,6 +105,10 @@ impl Oracle {
         Ok(())
     }
 
+    pub(super) fn has_changed_retention(&self) -> bool {
+        self.plain.iter().any(|plain| plain.has_lost_retention)
+    }
+
     /// Call this after the clock has advanced. All gateways must have the latest policy.
     pub(super) fn begin_period(&mut self, now: SystemTime) {
         self.period += 1;
@@ -169,8 +173,14 @@ impl Oracle {
                 is_retry.then_some(Fault::Twice)
             }
             Outcome::Replayed(first) => {
-                let is_explained =
-                    explaining.any(|(policy, _)| !earlier[first].over.contains(policy));
+                // A plain gateway may have run a later attempt, to which the fleet gave the same response.
+                let gives_same_response = |outcome: &Outcome| {
+                    matches!(*outcome, Outcome::Replayed(other)
+                        if other == first || earlier[other].outcome == attempt.outcome)
+                };
+                let is_explained = attempt.expected.iter().any(|(policy, outcome)| {
+                    gives_same_response(outcome) && !earlier[first].over.contains(policy)
+                });
                 (!is_explained).then_some(Fault::Swallowed)
             }
             Outcome::Withheld => explaining.next().is_none().then_some(Fault::Swallowed),
@@ -224,15 +234,12 @@ impl Oracle {
         let Some(first) = earlier.first() else { return Ok(None) };
         let is_unguarded = |it: &Attempt| *it.by_own_policy() == Outcome::Unguarded;
         if fault == Fault::Twice {
-            let mut due = self.records_due(earlier, attempt);
-            if due.all(|(policy, first)| may_pass_by(policy, first, attempt)) {
+            let due: Vec<_> = self.records_due(earlier, attempt).collect();
+            if self.may_pass_all_by(site, &due, attempt).await {
                 return Ok(Some("exception, only an old rule joins two requests after the change"));
             }
-            if attempt.policy < first.policy
-                && *attempt.by_own_policy() == Outcome::Withheld
-                && self.has_key_and_caller(site, first).await
-            {
-                return Ok(Some("exception, only the gateway with the new policy finds a caller"));
+            if self.has_caller_elsewhere(site, &due, attempt).await {
+                return Ok(Some("exception, only another policy finds a caller"));
             }
             let is_removed = is_unguarded(first) || is_unguarded(attempt);
             return Ok(is_removed.then_some("exception, a guard was removed"));
@@ -240,13 +247,23 @@ impl Oracle {
         if matches!(attempt.outcome, Outcome::Refused(..)) {
             return Ok(None);
         }
+        if attempt.outcome == Outcome::Withheld
+            && attempt.expected.iter().any(|(_, it)| matches!(it, Outcome::Refused(401, _)))
+            && earlier
+                .iter()
+                .any(|it| it.outcome == Outcome::Fresh && it.write.repeats(&attempt.write))
+        {
+            return Ok(Some(
+                "exception, an old rule protects a key whose missing caller it had refused",
+            ));
+        }
         if attempt.outcome == Outcome::Mismatch
             && attempt
                 .expected
                 .iter()
                 .any(|(policy, outcome)| *policy < first.policy && *outcome == Outcome::Replayed(0))
             && attempt.expected.contains(&(first.policy, Outcome::Fresh))
-            && !self.has_key_and_caller(site, attempt).await
+            && !self.has_key_and_caller(site, attempt.policy, attempt).await
         {
             return Ok(Some(
                 "exception, only old rules protect it, and another caller has its record",
@@ -266,8 +283,8 @@ impl Oracle {
             return Ok(None);
         }
         let is_shared = |name: &String| {
-            // The plain gateway of a later policy has not seen the first request, so it cannot judge the pair.
-            let mut judges = one.iter().zip(&other).take(first.policy + 1);
+            // The plain gateway of a later policy has not seen both requests, so it cannot judge the pair.
+            let mut judges = one.iter().zip(&other).take(first.policy.min(attempt.policy) + 1);
             other.contains(name) && !judges.any(|it| it == (name, name))
         };
         Ok(one
@@ -276,9 +293,59 @@ impl Oracle {
             .then_some("exception, one operation had both endpoints in turn"))
     }
 
-    /// Whether the policy that served an attempt finds both in it. Its plain gateway then replays the attempt.
-    async fn has_key_and_caller(&self, site: &Site, attempt: &Attempt) -> bool {
-        let plain = &self.plain[attempt.policy].gateway;
+    /// Whether each record that is `due` is one of an old policy, and the policy that has written it tells `attempt`
+    /// apart.
+    async fn may_pass_all_by(
+        &self,
+        site: &Site,
+        due: &[(usize, &Attempt)],
+        attempt: &Attempt,
+    ) -> bool {
+        for &(old, first) in due {
+            if first.policy <= old || first.write.to_string() == attempt.write.to_string() {
+                return false;
+            }
+            // During a roll-out, the writer's policy may be later than that of `attempt`, and has not been asked.
+            let by_writer = match attempt.outcome_under(first.policy) {
+                Some(outcome) => outcome.clone(),
+                None => exchange(site, &self.plain[first.policy].gateway, &attempt.write, 0).await,
+            };
+            if by_writer != Outcome::Fresh {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Whether each record that is `due` is one of a key without a caller, and the first attempt has a caller under
+    /// another policy. It then has only the record of that caller, which a request of another caller must not find.
+    /// A gateway with an earlier policy does not know that record either.
+    async fn has_caller_elsewhere(
+        &self,
+        site: &Site,
+        due: &[(usize, &Attempt)],
+        attempt: &Attempt,
+    ) -> bool {
+        for &(policy, first) in due {
+            let may_miss_it =
+                attempt.policy < first.policy || !first.write.has_callers_of(&attempt.write);
+            if !may_miss_it || attempt.outcome_under(policy) != Some(&Outcome::Withheld) {
+                return false;
+            }
+            let mut has_caller = false;
+            for (other, _) in first.expected.iter().filter(|(other, _)| *other != policy) {
+                has_caller |= self.has_key_and_caller(site, *other, first).await;
+            }
+            if !has_caller {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Whether a policy finds both in an attempt. Its plain gateway then replays the attempt.
+    async fn has_key_and_caller(&self, site: &Site, policy: usize, attempt: &Attempt) -> bool {
+        let plain = &self.plain[policy].gateway;
         matches!(exchange(site, plain, &attempt.write, usize::MAX).await, Outcome::Replayed(_))
     }
 
@@ -308,6 +375,11 @@ impl Family {
 }
 
 impl Attempt {
+    /// `None` if the plain gateway of this policy was not asked.
+    fn outcome_under(&self, policy: usize) -> Option<&Outcome> {
+        self.expected.iter().find(|(asked, _)| *asked == policy).map(|(_, outcome)| outcome)
+    }
+
     fn by_own_policy(&self) -> &Outcome {
         &self.expected.last().expect("its own policy is always asked").1
     }
@@ -317,13 +389,6 @@ impl Outcome {
     fn has_run(&self) -> bool {
         matches!(self, Self::Fresh | Self::Unprotected | Self::Unguarded)
     }
-}
-
-/// Whether `first` came after the change from the policy `old`, and the policy that served it tells `attempt` apart.
-fn may_pass_by(old: usize, first: &Attempt, attempt: &Attempt) -> bool {
-    old < first.policy
-        && first.write.to_string() != attempt.write.to_string()
-        && attempt.expected.contains(&(first.policy, Outcome::Fresh))
 }
 
 /// Whether `attempt` has found the record that an overlap made for `first`, after the plain gateway of that old rule has

@@ -29,6 +29,8 @@ const EMPTY_STORE: &str = "started because the store has no records";
 const REMOVES_GUARD: &str = "is no longer guarded";
 /// The refusal of a change that would remove a guard.
 const LOSES_GUARD: &str = "would lose its guard";
+/// The refusal of an overlap that would end before the last old record.
+const ENDS_TOO_EARLY: &str = "is too early, because retries can arrive";
 
 pub(super) struct Verdict {
     tool: String,
@@ -226,10 +228,12 @@ impl Sequence {
             return;
         }
         let reads_file = |it: &Verdict| it.tool.ends_with("FILE") || it.tool.starts_with("init");
-        if self.oracle.has_removed_guard
-            && verdicts.iter().all(|it| it.is_refusal != reads_file(it))
-        {
+        let only_files_accept = verdicts.iter().all(|it| it.is_refusal != reads_file(it));
+        let ends_too_early = verdicts.iter().any(|it| it.text.contains(ENDS_TOO_EARLY));
+        if only_files_accept && self.oracle.has_removed_guard {
             self.report.count("exception, a file does not show a guard that was removed earlier");
+        } else if only_files_accept && ends_too_early && self.oracle.has_changed_retention() {
+            self.report.count("exception, a file does not show an earlier, longer retention");
         } else {
             self.report.fault(Fault::Disagreement, &describe(verdicts));
         }

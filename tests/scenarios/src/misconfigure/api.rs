@@ -94,12 +94,11 @@ async fn execute(
         let body = empty_message.with_trailers(std::future::ready(Some(Ok(trailers))));
         return Ok(response.header(CONTENT_TYPE, GRPC).body(body.boxed())?);
     }
-    let json = match head.uri.path() {
-        "/mcp" | "/a2a" => {
-            let call: Value = serde_json::from_slice(&body).unwrap_or_default();
-            json!({ "jsonrpc": "2.0", "id": call["id"], "result": { "content": [] } })
-        }
-        _ => json!({ "data": { "order": 1 } }),
+    let call: Value = serde_json::from_slice(&body).unwrap_or_default();
+    let json = if call.get("jsonrpc").is_some() {
+        json!({ "jsonrpc": "2.0", "id": call["id"], "result": { "content": [] } })
+    } else {
+        json!({ "data": { "order": 1 } })
     };
     Ok(response
         .header(CONTENT_TYPE, "application/json")
