@@ -93,6 +93,16 @@ fn is_occupied(history: &History, first: &Attempt, attempt: &Attempt) -> bool {
     if own.is_none() && is_of_other_route && may_share_record(history, first, attempt) {
         return true;
     }
+    // A retry that takes a record over labels all its records as the first attempt did.
+    let writers = match first.outcome {
+        Outcome::Replayed { execution, by_receipt: true } => [first, &history.attempts[execution]],
+        Outcome::Replayed { .. }
+        | Outcome::Ran { .. }
+        | Outcome::Mismatch
+        | Outcome::Held
+        | Outcome::Withheld
+        | Outcome::Refused => [first; 2],
+    };
     history.lookups(attempt).iter().any(|read| {
         let is_held = |written: &Lookup<'_>| {
             written.identity == read.identity
@@ -101,7 +111,7 @@ fn is_occupied(history: &History, first: &Attempt, attempt: &Attempt) -> bool {
         };
         own.as_ref().is_none_or(|own| *own == read.identity)
             && history.lookups(first).iter().any(is_held)
-            && is_apart_for_writer(history, first, attempt, &read.identity)
+            && writers.iter().any(|it| is_apart_for_writer(history, it, attempt, &read.identity))
     })
 }
 

@@ -432,3 +432,23 @@ fn the_record_of_a_tenant_is_not_mistaken_for_that_of_an_account_after_a_rollbac
         world.expect_replay(request).await;
     });
 }
+
+#[test]
+fn a_key_without_a_caller_stays_protected_when_the_overlap_that_has_found_one_ends() {
+    case(async |world| {
+        let with_scope = |scope| guard(&[KeySource::KeyHeader], scope, &[]);
+        world.serve(with_scope(Scope::Partners)).await;
+        world.store_other_request().await;
+        world.serve(with_scope(ACCOUNT)).await;
+        world.pass(world.rest_of_overlaps() - MINUTE).await;
+
+        let of_old_client = Request { account: None, ..REQUEST };
+        let api_key = Some(ApiKey { owner: "zenith", serial: 0 });
+        world.expect_execution(of_old_client).await;
+        world.expect_other_execution(Request { api_key, ..of_old_client }).await;
+        world.expect_replay(of_old_client).await;
+
+        world.pass(2 * MINUTE).await;
+        assert_eq!(world.attempt(of_old_client).await, Outcome::Withheld);
+    });
+}

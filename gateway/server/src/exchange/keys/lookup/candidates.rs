@@ -296,8 +296,8 @@ impl Candidates {
     }
 
     fn finish(mut self) -> Identities {
-        // A request that any rule finds a caller in must not share a record with other callers. It only looks for
-        // one, because its first attempt may have been served by a policy without that rule.
+        // A request that any rule finds a caller in must not share a record with other callers. But its first attempt
+        // may have been served by a policy without that rule, and its retry may come after that rule has ended.
         let has_no_caller =
             self.primary.is_none() && matches!(self.no_key, Some(NoKey::Unprotected(_)));
         for mut closed in std::mem::take(&mut self.closed) {
@@ -310,6 +310,8 @@ impl Candidates {
                 self.protected_until = self.without_caller.protected_until;
                 // The upstream may have got another key from the old rule.
                 self.holds_unknown |= closed.planned.role == Role::Old;
+            } else if is_of_nobody && closed.planned.role == Role::Own {
+                closed.planned.hold_for_retry_without_caller();
             } else if is_of_nobody {
                 closed.strategy = Strategy::LookFirst(RecordFilter::Any);
             }

@@ -182,8 +182,9 @@ pub(crate) fn may_probe(
 /// only a record without an account, and a tenant only one of a user. See [`super::optional_scope`] and
 /// [`super::tenants`].
 fn may_be_held(plan: &Plan, planned: &PlannedRecord, label: Option<&Label>) -> bool {
-    // The caller in a label includes the account, but not the tenant.
-    let is_without_account = label.is_some_and(|label| label.caller == planned.scope);
+    // The caller in a label includes the account, but not the tenant. No account holds a record without a caller.
+    let is_without_account = label.is_some_and(|label| label.caller == planned.scope)
+        || planned.access == Access::Closed(Unproven::NoCaller);
     (plan.may_be_held_by_tenant && planned.is_of_user)
         || (plan.has_optional_scope() && !planned.is_of_account && !is_without_account)
 }

@@ -31,6 +31,7 @@ use super::releases::ReleaseDerivation;
 use super::rule_output::RuleOutput;
 use crate::base::fingerprint::{FINGERPRINT_PLAIN, LargeValues, fingerprint_of};
 use crate::base::key_shape::is_random;
+use crate::base::owner::TokenSuffix;
 use crate::base::problem::Unproven;
 use crate::exchange::keys::identity::{
     Compat, Derivation, DerivationSettings, PluginOutput, ScopeBasis, compared_parts, identity_of,
@@ -47,6 +48,16 @@ const DELIVERY_KEY: &str = "delivery-key";
 pub(super) struct ClosedRecord {
     pub(super) planned: PlannedRecord,
     pub(super) key: Key,
+}
+
+impl PlannedRecord {
+    /// Marks the record of a key without a caller, for a request in which only an old rule finds one. Other such
+    /// requests continue without the record, because their own ones decide.
+    pub(super) fn hold_for_retry_without_caller(&mut self) {
+        self.role = Role::Auxiliary;
+        self.is_by_other_caller = true;
+        self.superseded = Some(TokenSuffix::Superseded { is_derived: self.is_derived });
+    }
 }
 
 /// Who gets the response of a record.
