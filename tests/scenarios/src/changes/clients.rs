@@ -158,6 +158,11 @@ impl Write {
         self.headers.iter().any(|(role, ..)| *role == Role::Key) && self.headers == other.headers
     }
 
+    /// Whether both have the same id in their body.
+    pub(super) fn has_id_of(&self, other: &Self) -> bool {
+        self.id == other.id
+    }
+
     pub(super) fn has_callers_of(&self, other: &Self) -> bool {
         self.headers_for(Role::Caller).eq(other.headers_for(Role::Caller))
     }

@@ -258,10 +258,10 @@ impl Oracle {
             ));
         }
         if attempt.outcome == Outcome::Mismatch
-            && attempt
-                .expected
-                .iter()
-                .any(|(policy, outcome)| *policy < first.policy && *outcome == Outcome::Replayed(0))
+            && attempt.expected.iter().any(|(policy, outcome)| {
+                *policy < first.policy
+                    && matches!(outcome, Outcome::Replayed(0) | Outcome::Withheld)
+            })
             && attempt.expected.contains(&(first.policy, Outcome::Fresh))
             && !self.has_key_and_caller(site, attempt.policy, attempt).await
         {
@@ -276,7 +276,11 @@ impl Oracle {
         let has_same_record = |policy: usize| {
             is_same_endpoint || attempt.outcome == Outcome::Mismatch && one[policy] == other[policy]
         };
-        if outlives_old_retention(first, attempt, has_same_record) {
+        // With receipts, the record of an id is kept until its overlap ends.
+        let has_receipts = self.plain[first.policy].files.text()?.contains("\nreceipts = true");
+        let has_same_key = first.write.has_key_of(&attempt.write)
+            || (has_receipts && first.write.has_id_of(&attempt.write));
+        if has_same_key && outlives_old_retention(first, attempt, has_same_record) {
             return Ok(Some("exception, an old rule had the longer retention of its new route"));
         }
         if is_same_endpoint {
@@ -407,7 +411,6 @@ fn outlives_old_retention(
     };
     matches!(attempt.outcome, Outcome::Mismatch | Outcome::Replayed(0) | Outcome::Withheld)
         && first.period < attempt.period
-        && first.write.has_key_of(&attempt.write)
         && first.expected.iter().any(has_forgotten)
 }
 

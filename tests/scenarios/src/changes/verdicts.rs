@@ -31,6 +31,8 @@ const REMOVES_GUARD: &str = "is no longer guarded";
 const LOSES_GUARD: &str = "would lose its guard";
 /// The refusal of an overlap that would end before the last old record.
 const ENDS_TOO_EARLY: &str = "is too early, because retries can arrive";
+/// The refusal of an overlap that keeps derived keys for longer than its rule did.
+const KEEPS_TOO_LONG: &str = "wider than the rule that served: its `retention`";
 
 pub(super) struct Verdict {
     tool: String,
@@ -229,10 +231,17 @@ impl Sequence {
         }
         let reads_file = |it: &Verdict| it.tool.ends_with("FILE") || it.tool.starts_with("init");
         let only_files_accept = verdicts.iter().all(|it| it.is_refusal != reads_file(it));
-        let ends_too_early = verdicts.iter().any(|it| it.text.contains(ENDS_TOO_EARLY));
+        let only_files_refuse = verdicts.iter().all(|it| it.is_refusal == reads_file(it));
+        let refuses_with =
+            |words: &str| verdicts.iter().any(|it| it.is_refusal && it.text.contains(words));
+        let is_about_retention = (only_files_accept && refuses_with(ENDS_TOO_EARLY))
+            || (only_files_refuse && refuses_with(KEEPS_TOO_LONG));
+
         if only_files_accept && self.oracle.has_removed_guard {
             self.report.count("exception, a file does not show a guard that was removed earlier");
-        } else if only_files_accept && ends_too_early && self.oracle.has_changed_retention() {
+        } else if only_files_refuse && refuses_with(LOSES_GUARD) {
+            self.report.count("exception, a file does not show that a guard is new");
+        } else if is_about_retention && self.oracle.has_changed_retention() {
             self.report.count("exception, a file does not show an earlier, longer retention");
         } else {
             self.report.fault(Fault::Disagreement, &describe(verdicts));
