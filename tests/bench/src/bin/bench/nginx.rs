@@ -60,6 +60,7 @@ pub(crate) fn application(key_set: &str, has_http2: bool, scratch: &Path) -> Res
          location = /.well-known/openid-configuration {{ return 200 '{discovery}'; }}\n\
          location = /keys {{ return 200 '{key_set}'; }}\n\
          location = /me {{ return 200 '{{\"id\":\"$http_x_api_key\"}}'; }}\n\
+         location = /lost {{ return 502; }}\n\
          location / {{ content_by_lua_file {file:?}; }}\n"
     );
     let http = format!("{KEEP_CONNECTIONS}init_by_lua_block {{ ORDER = '{ANSWER}' }}\n");

@@ -25,6 +25,7 @@ const TURN_RECORDS: u64 = 5_000;
 /// The limit for a command's own memory, whatever the number of records.
 const PEAK_MIB_MAX: f64 = 64.0;
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(300);
+const LOST_KEY: &str = "5f0c2a9e-7b31-4d68-9a04-c3e8d1b67f25";
 
 /// One execution of a command.
 struct Usage {
@@ -55,6 +56,13 @@ pub(super) fn measure(trial: &Trial<'_>, findings: &mut Vec<Finding>) -> Result<
     let has_count = erase.output.split_whitespace().any(|word| word == of_caller);
     ensure!(has_count, "expected {of_caller} responses to erase: {}", erase.output);
 
+    // Without an unknown outcome, this command would read no other record.
+    site.leave_unknown(LOST_KEY)?;
+    fs::write(site.directory().join("executed.txt"), LOST_KEY)?;
+    let reconcile = run(&site, "keys reconcile executed.txt --apply --by bench")?;
+    let unknown = run(&site, "keys list --all --state unknown")?.output;
+    ensure!(!unknown.contains(LOST_KEY), "the outcome is still unknown: {}", reconcile.output);
+
     let target = syncing("everysec");
     let copy =
         run(&site, &format!("store copy --from {} --to {}", site.redis()?.url(), target.url()))?;
@@ -70,6 +78,7 @@ pub(super) fn measure(trial: &Trial<'_>, findings: &mut Vec<Finding>) -> Result<
         ("`keys list --all --state all`", list),
         ("`keys list --all --state in-flight`", search),
         ("`keys erase --scope`", erase),
+        ("`keys reconcile`, for one unknown outcome", reconcile),
         ("`store copy`", copy),
     ] {
         let seconds = usage.time.as_secs_f64();

@@ -124,6 +124,18 @@ impl Site {
         Ok(cpu.as_secs_f64() * 1e6 / report.done as f64)
     }
 
+    /// Sends a write under the first policy whose outcome stays unknown.
+    pub(super) fn leave_unknown(&self, key: &str) -> Result<()> {
+        let request = format!(
+            "POST /lost HTTP/1.1\r\nHost: shop\r\nX-Api-Key: {}\r\nIdempotency-Key: {key}\r\n\
+             Content-Length: 0\r\nConnection: close\r\n\r\n",
+            self.callers[0]
+        );
+        let response = exchange(self.gateway.address, &request)?;
+        ensure!(response.starts_with("HTTP/1.1 502"), "{response}");
+        Ok(())
+    }
+
     pub(super) fn lost_updates(&self) -> Result<usize> {
         let log = fs::read_to_string(self.directory.path().join("gateway.log"))?;
         Ok(log.matches(LOST_UPDATE).count())
@@ -224,21 +236,27 @@ impl Site {
 
     /// Returns the whole response, which must have the status 200.
     fn admin_get(&self, path: &str) -> Result<String> {
-        let mut stream = TcpStream::connect(self.admin)?;
-        stream.set_read_timeout(Some(ADMIN_TIMEOUT))?;
         let request = format!(
             "GET {path} HTTP/1.1\r\nHost: {}\r\nAuthorization: Bearer {ADMIN_TOKEN}\r\n\
              Connection: close\r\n\r\n",
             self.admin
         );
-        stream.write_all(request.as_bytes())?;
-
-        let mut response = String::new();
-        stream.read_to_string(&mut response)?;
+        let response = exchange(self.admin, &request)?;
         let status_line = response.lines().next().unwrap_or_default();
         ensure!(status_line.starts_with("HTTP/1.1 200"), "{path}: {status_line}");
         Ok(response)
     }
+}
+
+/// Sends a request that closes its connection, and returns the whole response.
+fn exchange(address: SocketAddr, request: &str) -> Result<String> {
+    let mut stream = TcpStream::connect(address)?;
+    stream.set_read_timeout(Some(ADMIN_TIMEOUT))?;
+    stream.write_all(request.as_bytes())?;
+
+    let mut response = String::new();
+    stream.read_to_string(&mut response)?;
+    Ok(response)
 }
 
 /// The number of requests with each outcome.
