@@ -130,3 +130,21 @@ async fn the_largest_tool_call_runs_once_even_with_a_cut_string_and_the_largest_
     send().await.is_replay_of(first.is_fresh(200));
     assert_eq!(api.runs(), 1);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_mutation_with_the_longest_text_or_with_many_variables_beside_it_runs_once() {
+    let api = Upstream::start().await;
+    api.always(|_| Reply::status(200).json(r#"{"data":{"add":1}}"#));
+    let (gateway, _directory) = serve(&api.url(), "--api graphql --caller header:X-Api-Key").await;
+
+    let rows = vec![r#"{"n":1}"#; 200_000].join(",");
+    for (name, text_bytes, rows) in [("Long", (16 << 20) - 200, ""), ("Wide", 8 << 20, &rows)] {
+        let text = format!(r#"mutation {name} {{ add(note: \"{}\") }}"#, "x".repeat(text_bytes));
+        let call = format!(r#"{{"query":"{text}","variables":{{"rows":[{rows}]}}}}"#);
+        let send =
+            || gateway.send(Request::post("/graphql").header("X-Api-Key", "ana").json(&call));
+        let first = send().await;
+        send().await.is_replay_of(first.is_fresh(200));
+    }
+    assert_eq!(api.runs(), 2);
+}

@@ -18,6 +18,7 @@
 mod asked;
 mod document;
 mod inline;
+mod long_text;
 mod read;
 mod sent_key;
 

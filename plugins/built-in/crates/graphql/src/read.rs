@@ -4,6 +4,7 @@ use oncegate_plugin_sdk::{body, request};
 use serde_json::{Deserializer, Value};
 
 use crate::asked::Asked;
+use crate::long_text;
 
 /// The number of operations of a batch that the gateway looks up for the plugin. The plugin parses a longer batch
 /// itself, because each lookup takes longer than the one before.
@@ -20,7 +21,7 @@ pub(crate) struct InDoubt;
 fn text(pointer: &str) -> Result<(Option<String>, bool), InDoubt> {
     match body::json(pointer) {
         Ok(json) => Ok((json.and_then(|json| serde_json::from_str(&json).ok()), false)),
-        Err(body::BodyError::TooLarge) => match long_text(pointer) {
+        Err(body::BodyError::TooLarge) => match long_text::at(pointer) {
             // `TooLarge` is also the error for a value without a canonical form, such as half a surrogate pair.
             // If the gateway's strict parser fails too, a string may be there that only the server can read.
             None if body::json_sha256().is_err() => Err(InDoubt),
@@ -29,14 +30,6 @@ fn text(pointer: &str) -> Result<(Option<String>, bool), InDoubt> {
         // For example, the body is not JSON, or it repeats the field.
         Err(_) => Err(InDoubt),
     }
-}
-
-/// Reads and parses the whole body, and returns the string at `pointer`.
-fn long_text(pointer: &str) -> Option<String> {
-    let mut json: Value = serde_json::from_slice(&whole_body()?).ok()?;
-    // A copy of the longest text would not fit into the plugin's memory.
-    let Value::String(text) = json.pointer_mut(pointer)?.take() else { return None };
-    Some(text)
 }
 
 /// Reads the operation at the JSON pointer `place`: `""` for the whole body, or `/0`, `/1`, ... in a batch.
